@@ -98,14 +98,15 @@ int sql_open(sql *db, const char *file, const sql_options *options, sql_statemen
 
         pthread_once(&once, configure);
         *db = (sql){.statements = statements, .statements_n = n, .busy_ms = options->busy_ms};
-        snprintf(db->file, sizeof(db->file), "%s", file);
-        int r = sqlite3_open_v2(file, &opened, flags, NULL);
+        snprintf(db->file, sizeof(db->file), "%s", file ? file : "in memory");
+        int r = sqlite3_open_v2(file ? file : ":memory:", &opened, flags, NULL);
         db->db = opened;
         if (r == SQLITE_OK) {
                 sqlite3_extended_result_codes(opened, 1);
                 sqlite3_busy_timeout(opened, options->busy_ms);
                 sqlite3_wal_hook(opened, on_commit, db);
-                r = sqlite3_exec(opened, "PRAGMA journal_mode = WAL", NULL, NULL, NULL);
+                r = sqlite3_exec(opened, file ? "PRAGMA journal_mode = WAL" : "PRAGMA temp_store = MEMORY",
+                                 NULL, NULL, NULL);
         }
         if (r == SQLITE_OK)
                 r = sqlite3_exec(opened,

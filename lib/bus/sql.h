@@ -42,7 +42,7 @@ typedef struct sql_options {
         int busy_ms;      /* for how long to wait for a program that has it locked */
 } sql_options;
 
-/* Open a file, in WAL mode. `statements` are borrowed until sql_close().
+/* Open a file, in WAL mode; NULL: a new database in memory, which uses no file at all. `statements` are borrowed until sql_close().
  * Errors: as below; db->why says what is wrong, also when it is not open then. */
 int sql_open(sql *db, const char *file, const sql_options *options, sql_statement *statements, unsigned n);
 void sql_close(sql *db);

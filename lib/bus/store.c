@@ -191,7 +191,7 @@ static int make_private(store *s, const char *file)
 static int make_tables(store *s, const char *file)
 {
         char text[sizeof(schema) + 128];
-        int r = make_private(s, file);
+        int r = file ? make_private(s, file) : 0;
 
         if (r < 0)
                 return r;
@@ -269,7 +269,8 @@ int store_set_lock(int lock, short kind, int how)
 
 static void unlock(const store *s)
 {
-        store_set_lock(s->lock, F_UNLCK, F_OFD_SETLKW);
+        if (s->lock >= 0)
+                store_set_lock(s->lock, F_UNLCK, F_OFD_SETLKW);
 }
 
 static int open_once(store *s, const char *file, const sql_options *options)
@@ -281,9 +282,9 @@ static int open_once(store *s, const char *file, const sql_options *options)
         int r = sql_open(&s->db, file, options, s->statements, STATEMENTS_N);
         if (r >= 0)
                 r = check_tables(s, file, options->must_exist);
-        if (r >= 0)
+        if (r >= 0 && file)
                 r = open_lock(s, file);
-        if (r >= 0 && (s->file = open(file, O_PATH | O_CLOEXEC)) < 0)
+        if (r >= 0 && file && (s->file = open(file, O_PATH | O_CLOEXEC)) < 0)
                 r = store_refuse(s, CEL_EIO, "bus %s: %s", s->db.file, strerror(errno));
         if (r >= 0)
                 return 0;
@@ -322,11 +323,15 @@ void store_close(store *s)
 
 /* --- Transactions ----------------------------------------------------------------------------- */
 
-/* SQLite would go on writing to a file that nobody can ever open again. */
-static int check_file(store *s)
+static int lock_file(store *s, int how)
 {
         struct stat file;
+        int error = store_set_lock(s->lock, F_WRLCK, how);
 
+        if (error)
+                return store_refuse(s, error == EAGAIN || error == EACCES ? CEL_EBUSY : CEL_EIO,
+                                    "bus %s: cannot lock it: %s", s->db.file, strerror(error));
+        /* SQLite would go on writing to a file that nobody can ever open again. */
         return fstat(s->file, &file) == 0 && file.st_nlink > 0
                        ? 0
                        : store_refuse(s, CEL_ENOTFOUND,
@@ -335,18 +340,14 @@ static int check_file(store *s)
                                       s->db.file);
 }
 
-static int begin(store *s, int64_t now_ms, int how)
+static int begin_transaction(store *s, int64_t now_ms, int how)
 {
         s->now_ms = now_ms;
         s->grants_n = 0;
         s->acked = (store_acked){0};
         s->returned = false;
         s->db.failed = false;
-        int error = store_set_lock(s->lock, F_WRLCK, how);
-        if (error)
-                return store_refuse(s, error == EAGAIN || error == EACCES ? CEL_EBUSY : CEL_EIO,
-                                    "bus %s: cannot lock it: %s", s->db.file, strerror(error));
-        int r = check_file(s);
+        int r = s->lock >= 0 ? lock_file(s, how) : 0;
         if (r >= 0)
                 r = sql_run(&s->db, &s->statements[BEGIN], "");
         if (r < 0)
@@ -356,13 +357,13 @@ static int begin(store *s, int64_t now_ms, int how)
 
 int store_begin(store *s, int64_t now_ms)
 {
-        return begin(s, now_ms, F_OFD_SETLKW);
+        return begin_transaction(s, now_ms, F_OFD_SETLKW);
 }
 
 int store_try_begin(store *s, int64_t now_ms)
 {
         sql_set_patience(&s->db, 0);
-        int r = begin(s, now_ms, F_OFD_SETLK);
+        int r = begin_transaction(s, now_ms, F_OFD_SETLK);
         sql_set_patience(&s->db, s->db.busy_ms);
         return r;
 }

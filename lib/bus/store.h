@@ -38,10 +38,10 @@ typedef struct store_acked {
 } store_acked;
 
 typedef struct store {
-        sql db;     /* db.why is a sentence about the last error, whoever's it was */
-        int file;   /* owned; its own file, to see whether that is still there */
-        int lock;   /* owned; of a file beside it, which whoever writes holds: its queue is the kernel's */
-        sql beside; /* for checkpoints, and not open before the first one */
+        sql db;   /* db.why is a sentence about the last error, whoever's it was */
+        int file; /* owned; its own file, to see whether that is still there; -1: in memory */
+        int lock; /* owned; of a file beside it, which whoever writes holds: its queue is the kernel's; -1: in memory */
+        sql beside;                   /* for checkpoints, and not open before the first one */
         int beside_lock;              /* owned; the same file once more */
         _Atomic int checkpoint_pages; /* how many there were when the last checkpoint was due */
         sql_statement statements[STORE_STATEMENTS_MAX];
@@ -60,7 +60,8 @@ typedef struct store {
         size_t targets_n, targets_capacity;
 } store;
 
-/* Open a bus's file, and make it what it is to be if it is new.
+/* Open a bus's file, and make it what it is to be if it is new. With a `file` of NULL the store is new, in memory, and nobody else's:
+ * it has no locks, never waits, and never wants a checkpoint.
  * Errors: as of sql_run(); CEL_EVERSION (made by a newer Celadon), CEL_ENOTFOUND (must_exist). */
 int store_open(store *s, const char *file, const sql_options *options);
 void store_close(store *s);

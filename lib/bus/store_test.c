@@ -723,3 +723,35 @@ TEST(a_file_that_is_no_bus_is_left_alone_and_the_error_says_what_it_is)
         check_refused(file, CEL_EACCESS, "cannot be opened");
         world_fini(&w);
 }
+
+TEST(a_store_in_memory_has_no_file_and_is_nobody_elses)
+{
+        world w = {.now_ms = START_MS}, other = w;
+        cel_queue_state state;
+        int first_free = dup(0);
+
+        close(first_free);
+        CHECK_INT(store_open(&w.s, NULL, &(sql_options){0}), 0);
+        CHECK_INT(store_open(&other.s, NULL, &(sql_options){0}), 0);
+        declare(&w, &(cel_queue){.name = "q"});
+        int64_t q = consume(&w, "q", ALICE, 1);
+        for (int i = 0; i < 1000; i++) {
+                CHECK_INT(publish(&w, "", "q", "a"), 0);
+                check_grants(&w, "1:a");
+                settle(&w, q, CEL_SETTLE_ACK);
+        }
+        CHECK(!store_wants_checkpoint(&w.s));
+        CHECK_INT(dup(0), first_free);
+        close(first_free);
+
+        begin(&w);
+        CHECK_INT(store_delete(&w.s, "q"), 0);
+        begin(&other);
+        CHECK_INT(store_inspect(&other.s, "q", &state), CEL_ENOTFOUND);
+        CHECK_STR(other.s.db.why, "no queue 'q' on bus in memory");
+        commit(&other);
+        CHECK_INT(store_end(&w.s, CEL_EIO), CEL_EIO);
+        check_waiting(&w, "q", 0);
+        store_close(&other.s);
+        store_close(&w.s);
+}
