@@ -380,7 +380,7 @@ def guide(tree):
     tree.write('docs/BRIDGE-ANSWERS.md', ANSWERS)
     tree.write('docs/BRIDGE-OPERATIONS.md', '')
     tree.write('docs/BRIDGE-HTTP.md', '')
-    tree.write('docs/PROOF.md', PROOF)
+    tree.write('tests/README.md', PROOF)
     tree.write('docs/SEEING-INSIDE.md', '`WAY-LOST`\n')
     tree.write('lib/low/lost.c', 'cel_warn(NULL, "WAY-LOST", "");\n')
     tree.write('bridge/verdict/verdicts.def', VERDICTS)
@@ -421,8 +421,8 @@ def test_docs_accepts_excerpts_and_output_as_they_are(guide):
     ('lib/driver/options.c', '', 'options.c: no option is found in it'),
     ('docs/BRIDGE-ANSWERS.md', ANSWERS.replace('| OK | done', '| RETRY | done'), 'BRIDGE-ANSWERS.md: the table "| status | verdict | |" is not that of'),
     ('lib/low/way.c', 'cel_warn(NULL, "WAY-FOUND", "");\n', 'way.c: neither docs/BRIDGE-OPERATIONS.md nor docs/BRIDGE-HTTP.md nor docs/SEEING-INSIDE.md knows the log id WAY-FOUND'),
-    ('docs/PROOF.md', '', 'PROOF.md: no test is found in it'),
-    ('docs/PROOF.md', PROOF.replace(':test_way', ':test_road'), 'PROOF.md: there is no test test_road in test_way'),
+    ('tests/README.md', '', 'tests/README.md: no test is found in it'),
+    ('tests/README.md', PROOF.replace(':test_way', ':test_road'), 'tests/README.md: there is no test test_road in test_way'),
 ])
 def test_docs_names_what_differs_from_programs_and_code(guide, file, text, complaint):
     guide.write(file, text)
