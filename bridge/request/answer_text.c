@@ -165,5 +165,5 @@ void bridge_answer_text(const bridge_target_config *to, const char *credentials,
         hide_members(line);
         hide_words(line);
         cut(line);
-        snprintf(ret_text, BRIDGE_ANSWER_TEXT_BYTES, "%s", line);
+        snprintf(ret_text, BRIDGE_ANSWER_TEXT_BYTES, "%.*s", BRIDGE_ANSWER_TEXT_BYTES - 1, line);
 }
