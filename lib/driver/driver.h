@@ -7,7 +7,6 @@
 #ifndef CEL_DRIVER_DRIVER_H
 #define CEL_DRIVER_DRIVER_H
 
-#include "wire/parcel.h"
 #include "wire/url.h"
 
 #include <celadon/consumer.h>
@@ -27,9 +26,6 @@ typedef struct cel__delivery {
         const cel_message *message; /* NULL: it cannot be read at all, and `refused` says why; reject it */
         const char *refused;        /* static */
         const char *queue;          /* where it comes from, "" if unknown; valid during on_delivery */
-        /* The content as it is in memory, if the subscription takes that: then `message` has no body. Borrowed, like `message`; NULL: read the
-         * body. */
-        cel__parcel *parcel;
 
         /* The driver's. */
         void *content;
@@ -52,7 +48,6 @@ typedef struct cel__subscription_options {
         /* The bus has lost this queue by itself; it is declared again, but may be lost again later. Called on the loop: must not wait.
          * NULL: nobody needs to know. */
         void (*on_lost)(void *arg, const char *queue);
-        const cel__parcel_kind *takes; /* parcels of this kind may come instead of bodies; NULL: none */
         /* Called on the loop outside any task: must not wait. Takes what `delivery` holds, by copying the
          * struct. */
         void (*on_delivery)(void *arg, const cel__delivery *delivery);
@@ -143,11 +138,6 @@ struct cel__driver {
         /* As cel_publish(); also with these. */
         int (*publish)(cel_ctx *ctx, void *bus, const cel_message *message, unsigned flags);
 
-        /* The same for a message without a body, which says what is in the parcel: both sides are in this process, so that
-         * nothing has to be written. NULL: the bus carries bytes. */
-        int (*publish_parcel)(cel_ctx *ctx, void *bus, const cel_message *message, cel__parcel *parcel,
-                              unsigned flags);
-
         /* Name a transient queue: `prefix` and what nobody else has, now or, if such queues are kept, at the next start. `name` is `prefix` and a
          * random id, and may stay so; NULL: it does. Waits: for other processes that name one.
          * Errors: CEL_ESYSTEM (the ctx has the text), CEL_ETIMEDOUT, CEL_ECANCELED, CEL_ENOMEM. */
@@ -203,10 +193,9 @@ bool cel__driver_came_before(const cel__subscription_options *options, unsigned 
 int cel__driver_name_queue(cel_ctx *ctx, const cel__driver *driver, void *bus, const char *prefix, char *name,
                            size_t name_bytes);
 
-/* As driver->publish(), compressed if the URL says so: for what others of the library made; or, unless `parcel` is NULL, as
- * driver->publish_parcel(), which there is then. */
+/* As driver->publish(), compressed if the URL says so: for what others of the library made. */
 int cel__driver_publish(cel_ctx *ctx, const cel__driver *driver, void *bus, const cel_message *message,
-                        cel__parcel *parcel, unsigned flags);
+                        unsigned flags);
 
 /* A transport on a bus that is open already, on this loop.
  * Owns:   *ret_transport is yours, and takes `bus`.

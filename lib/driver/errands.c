@@ -441,7 +441,7 @@ static int publish_once(cel_ctx *ctx, cel__errands *errands, const cel__publishi
                 cel__digits((uint64_t)left_ms, expiration);
                 message.expiration = expiration;
         }
-        return cel__driver_publish(ctx, errands->driver, errands->bus, &message, p->parcel,
+        return cel__driver_publish(ctx, errands->driver, errands->bus, &message,
                                    p->flags | (wants_taker(errands, p) ? CEL_PUBLISH_MANDATORY : 0));
 }
 

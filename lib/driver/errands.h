@@ -54,8 +54,7 @@ static inline int cel__retries(int option, int otherwise)
 typedef struct cel__publishing {
         const cel_queue *queue; /* what is declared before; NULL: nothing */
         const cel_message *message;
-        cel__parcel *parcel; /* what it says, instead of its body; NULL: it has one */
-        unsigned flags;      /* as of cel__driver_publish() */
+        unsigned flags; /* as of cel__driver_publish() */
         int retry; /* how often to try again to connect, or to send what may have been lost; below zero: forever */
         bool expires; /* it is a call, which nobody wants after the ctx's deadline */
         bool patient; /* while no queue takes it, try again until the deadline, which there is then */

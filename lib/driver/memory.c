@@ -31,7 +31,6 @@ typedef struct subscription {
         transport *transport;  /* borrowed; it outlives all that is open */
         memory_shared *shared; /* a reference */
         cel__loop *loop;       /* borrowed */
-        const cel__parcel_kind *takes;
         void (*on_delivery)(void *arg, const cel__delivery *delivery);
         void *arg; /* borrowed */
         cel__deferred due;
@@ -165,8 +164,7 @@ static int explain(cel_ctx *ctx, const cel_message *message, int r)
         }
 }
 
-static int memory_publish_parcel(cel_ctx *ctx, void *bus, const cel_message *message, cel__parcel *parcel,
-                                 unsigned flags)
+static int memory_publish(cel_ctx *ctx, void *bus, const cel_message *message, unsigned flags)
 {
         memory_shared *shared = ((transport *)bus)->shared;
         int r = cel__ctx_begin(ctx, "publish");
@@ -175,16 +173,11 @@ static int memory_publish_parcel(cel_ctx *ctx, void *bus, const cel_message *mes
                 return r;
         memory_shared_lock(shared);
         bool turn_ends = ++((transport *)bus)->published % PUBLISHED_IN_TURN_MAX == 0;
-        r = memory_bus_publish(&shared->bus, message, parcel);
+        r = memory_bus_publish(&shared->bus, message);
         memory_shared_unlock(shared);
         if (turn_ends) /* nothing here waits, but others have to run; the transport may be gone then */
                 cel_yield(ctx);
         return r == CEL_EUNROUTABLE && !(flags & CEL_PUBLISH_MANDATORY) ? 0 : explain(ctx, message, r);
-}
-
-static int memory_publish(cel_ctx *ctx, void *bus, const cel_message *message, unsigned flags)
-{
-        return memory_publish_parcel(ctx, bus, message, NULL, flags);
 }
 
 /* --- Consuming -------------------------------------------------------------------------------- */
@@ -210,35 +203,13 @@ static void free_if_gone(subscription *s)
         memory_shared_unlock(shared);
 }
 
-/* Its taker wants a body, which nobody has written yet. */
-static int write_body(memory_lease *lease)
-{
-        enum { BODY_BYTES_MAX = 128 << 20 };
-        const cel__parcel *parcel = lease->content->parcel;
-
-        cel__buf_init(&lease->body, BODY_BYTES_MAX);
-        int r = parcel->kind->write(parcel, &lease->body);
-        lease->message.body_bytes = cel__buf_used(&lease->body);
-        if (r >= 0)
-                r = cel__buf_append(&lease->body, "", 1);
-        lease->message.body = cel__buf_head(&lease->body);
-        return r;
-}
-
 static void hand_over_one(const subscription *s, memory_lease *lease)
 {
-        cel__parcel *parcel = lease->content->parcel;
         cel__delivery delivery = {.message = &lease->message,
                                   .queue = lease->message.queue,
                                   .content = lease,
                                   .ticket = {.channel = lease}};
 
-        if (parcel && parcel->kind == s->takes) {
-                delivery.parcel = parcel;
-        } else if (parcel && write_body(lease) < 0) {
-                delivery.message = NULL;
-                delivery.refused = "there is no memory for its body";
-        }
         s->on_delivery(s->arg, &delivery);
 }
 
@@ -352,7 +323,6 @@ static int memory_subscribe(cel_ctx *ctx, void *bus, const cel__subscription_opt
         s->transport = t;
         s->shared = t->shared;
         s->loop = t->loop;
-        s->takes = options->takes;
         s->on_delivery = options->on_delivery;
         s->arg = options->arg;
         s->due.run = on_due;
@@ -416,7 +386,6 @@ static void memory_drop_message(cel__delivery *delivery)
 
         delivery->content = NULL;
         delivery->message = NULL;
-        delivery->parcel = NULL;
         if (!lease)
                 return;
         memory_shared *shared = shared_of(lease);
@@ -449,7 +418,6 @@ const cel__driver cel__memory_driver = {
         .declare = memory_declare,
         .inspect = memory_inspect,
         .publish = memory_publish,
-        .publish_parcel = memory_publish_parcel,
         .subscribe = memory_subscribe,
         .stop = memory_stop,
         .delete_queue = memory_delete_queue,

@@ -142,7 +142,7 @@ static int make_letter(memory_bus *bus, const memory_queue *queue, const memory_
         letter.exchange = policy->dead_letter_exchange;
         letter.routing_key = policy->dead_letter_key ? policy->dead_letter_key : letter.routing_key;
         letter.expiration = NULL;
-        return memory_content_new(&bus->contents, &letter, content->parcel, ret_letter);
+        return memory_content_new(&bus->contents, &letter, ret_letter);
 }
 
 /* An entry that is out of its queue goes where the queue's declaration says for `reason` (death.h). */
@@ -171,7 +171,6 @@ static void lease_free(memory_lease *lease)
 
         bus->leases_n--;
         memory_content_unref(lease->content);
-        cel__buf_fini(&lease->body);
         memory_queue_unref(lease->queue);
         cel__spares_put(&bus->leases, lease);
 }
@@ -295,10 +294,10 @@ static int publish_content(memory_bus *bus, memory_content *content)
         return result < 0 ? result : r.refused > 0 ? CEL_ENACK : r.taken == 0 ? CEL_EUNROUTABLE : 0;
 }
 
-int memory_bus_publish(memory_bus *bus, const cel_message *message, cel__parcel *parcel)
+int memory_bus_publish(memory_bus *bus, const cel_message *message)
 {
         memory_content *content;
-        int r = memory_content_new(&bus->contents, message, parcel, &content);
+        int r = memory_content_new(&bus->contents, message, &content);
 
         if (r < 0)
                 return r;

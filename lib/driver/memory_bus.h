@@ -55,7 +55,6 @@ typedef struct memory_lease {
         memory_entry entry;
         memory_content *content; /* a reference */
         cel_message message;     /* as its taker sees it */
-        cel__buf body;           /* if it was sent without one, and its taker wants it */
         bool read, settled;
 } memory_lease;
 
@@ -80,10 +79,10 @@ int memory_bus_inspect(memory_bus *bus, const char *name, cel_queue_state *ret_s
 /* Delete a queue, if it is there, with what is in it. */
 void memory_bus_delete(memory_bus *bus, const char *name);
 
-/* Give a copy of a message to the queues that it is for. `parcel`, which may be NULL, stays yours.
+/* Give a copy of a message to the queues that it is for.
  * Errors: as memory_content_new(); CEL_ENOTFOUND (no such exchange), CEL_EUNROUTABLE (no queue takes it), CEL_ENACK (one is full),
  *         CEL_EFULL (the bus is), CEL_ECONFLICT (its expiration is no number), CEL_ENOMEM. */
-int memory_bus_publish(memory_bus *bus, const cel_message *message, cel__parcel *parcel);
+int memory_bus_publish(memory_bus *bus, const cel_message *message);
 
 /* Consume a queue.
  * Errors: CEL_ENOTFOUND. */

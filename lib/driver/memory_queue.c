@@ -9,8 +9,7 @@
 
 enum { BODY_BYTES_MAX = 128 << 20 };
 
-int memory_content_new(cel__spares *spares, const cel_message *message, cel__parcel *parcel,
-                       memory_content **ret_content)
+int memory_content_new(cel__spares *spares, const cel_message *message, memory_content **ret_content)
 {
         cel__copy copy;
 
@@ -26,9 +25,8 @@ int memory_content_new(cel__spares *spares, const cel_message *message, cel__par
                 return CEL_ENOMEM;
         content->refs = 1;
         content->spares = small ? spares : NULL;
-        content->bytes = bytes + (parcel ? parcel->bytes : 0);
+        content->bytes = bytes;
         content->expires_ms = cel__expiration_read(message->expiration);
-        content->parcel = cel__parcel_ref(parcel);
         cel__copy_put(&copy, content->text, &content->message, &content->headers);
         if (!message->exchange)
                 content->message.exchange = "";
@@ -42,7 +40,6 @@ memory_content *memory_content_unref(memory_content *content)
 {
         if (!content || --content->refs > 0)
                 return NULL;
-        cel__parcel_unref(content->parcel);
         if (content->spares)
                 cel__spares_put(content->spares, content);
         else

@@ -7,7 +7,6 @@
 
 #include "base/spares.h"
 #include "wire/headers.h"
-#include "wire/parcel.h"
 
 #include <celadon/clock.h>
 #include <celadon/message.h>
@@ -22,15 +21,13 @@ typedef struct memory_content {
         /* All that it points to is in this block. Strings that came as NULL are NULL, but for the address. */
         cel_message message;
         cel_headers headers;
-        cel__parcel *parcel; /* a reference; what it says, instead of its body; NULL: it has one */
         char text[];
 } memory_content;
 
-/* `parcel` may be NULL, and stays yours. `spares` is for messages that fit into its blocks.
+/* `spares` is for messages that fit into its blocks.
  * Owns:   *ret_content is a reference of yours.
  * Errors: CEL_EINVAL (a string over 255 bytes), CEL_ETOOBIG, CEL_ENOMEM. */
-int memory_content_new(cel__spares *spares, const cel_message *message, cel__parcel *parcel,
-                       memory_content **ret_content);
+int memory_content_new(cel__spares *spares, const cel_message *message, memory_content **ret_content);
 memory_content *memory_content_unref(memory_content *content);
 
 typedef struct memory_entry {

@@ -357,7 +357,7 @@ int cel__driver_name_queue(cel_ctx *ctx, const cel__driver *driver, void *bus, c
 }
 
 int cel__driver_publish(cel_ctx *ctx, const cel__driver *driver, void *bus, const cel_message *message,
-                        cel__parcel *parcel, unsigned flags)
+                        unsigned flags)
 {
         enum { COMPRESSED_BYTES_MAX = 256 * 1024 * 1024 };
         const cel__compression *compression = settings_of(driver, bus)->compression;
@@ -365,8 +365,6 @@ int cel__driver_publish(cel_ctx *ctx, const cel__driver *driver, void *bus, cons
         cel_message compressed;
         cel__buf body;
 
-        if (parcel)
-                return driver->publish_parcel(ctx, bus, message, parcel, flags);
         if (!compression)
                 return driver->publish(ctx, bus, message, flags);
         cel__buf_init(&body, COMPRESSED_BYTES_MAX);

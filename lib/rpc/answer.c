@@ -15,37 +15,8 @@ enum {
         GRACE_MS = 1000, /* a caller that polls may look a little later than its timeout says */
 };
 
-/* A reply on its way: a body, or what says the same. */
-typedef struct answer {
-        cel__buf body;
-        cel__parcel *parcel; /* a reference; NULL: there is a body */
-} answer;
-
-static void answer_init(answer *a)
-{
-        *a = (answer){0};
-        cel__buf_init(&a->body, RPC_BODY_BYTES_MAX);
-}
-
-static void answer_fini(answer *a)
-{
-        cel__buf_fini(&a->body);
-        cel__parcel_unref(a->parcel);
-}
-
-/* The handler has made its result of them, perhaps of the very same values, and they need not be copied for the caller if nobody
- * has them any more. */
-static void drop_args(cel_request *request)
-{
-        json_decref(request->args);
-        request->args = NULL;
-        request->wire.args = NULL;
-        if (request->parcel)
-                cel__request_drop_args(request->parcel);
-}
-
 /* Takes the result. */
-static int encode(const cel_request *request, json_t *result, bool ending, answer *a)
+static int encode(const cel_request *request, json_t *result, bool ending, cel__buf *body)
 {
         char unique_id[CEL__UUID_BYTES];
         cel__reply reply = {.result = result,
@@ -59,14 +30,12 @@ static int encode(const cel_request *request, json_t *result, bool ending, answe
                 reply.failure_bytes = cel__buf_used(&request->failure);
         }
         cel__uuid_hex(unique_id);
-        if (request->server->driver->publish_parcel && !reply.result_text)
-                return cel__reply_pack(&reply, &a->parcel);
-        int r = cel__reply_encode(&reply, &a->body);
+        int r = cel__reply_encode(&reply, body);
         json_decref(result);
         return r;
 }
 
-static int publish(cel_ctx *ctx, const cel_request *request, const answer *a)
+static int publish(cel_ctx *ctx, const cel_request *request, const cel__buf *body)
 {
         const cel_rpc_server *server = request->server;
         static const cel_headers none = {0}; /* present, and empty */
@@ -77,10 +46,10 @@ static int publish(cel_ctx *ctx, const cel_request *request, const answer *a)
                                      .headers = &none,
                                      .delivery_mode = 2,
                                      .has_priority = true,
-                                     .body = cel__buf_head(&a->body),
-                                     .body_bytes = cel__buf_used(&a->body)};
+                                     .body = cel__buf_head(body),
+                                     .body_bytes = cel__buf_used(body)};
 
-        return cel__driver_publish(ctx, server->driver, server->bus, &message, a->parcel,
+        return cel__driver_publish(ctx, server->driver, server->bus, &message,
                                    CEL__PUBLISH_REPLY |
                                            (server->settings->reply_mandatory ? CEL_PUBLISH_MANDATORY : 0));
 }
@@ -94,17 +63,17 @@ static cel_time give_up_at(const cel_request *request, cel_time now)
         return request->deadline.ns == CEL_TIME_NEVER.ns || patience.ns < at.ns ? patience : at;
 }
 
-static int publish_until(cel_ctx *ctx, const cel_request *request, const answer *a, cel_time deadline)
+static int publish_until(cel_ctx *ctx, const cel_request *request, const cel__buf *body, cel_time deadline)
 {
         cel_deadline_scope scope = cel__deadline_enter(ctx, deadline);
-        int r = publish(ctx, request, a);
+        int r = publish(ctx, request, body);
 
         cel_deadline_leave(&scope);
         return r;
 }
 
 /* Nobody may have the queue because its owner is connecting again, and will declare it. */
-static int send_repeatedly(cel_ctx *ctx, const cel_request *request, const answer *a, cel_time now)
+static int send_repeatedly(cel_ctx *ctx, const cel_request *request, const cel__buf *body, cel_time now)
 {
         cel_time until = give_up_at(request, now);
         int r;
@@ -112,7 +81,7 @@ static int send_repeatedly(cel_ctx *ctx, const cel_request *request, const answe
         if (now.ns >= until.ns)
                 return cel_fail(ctx, CEL_ETIMEDOUT, "its caller has given up");
         do {
-                r = publish_until(ctx, request, a, until);
+                r = publish_until(ctx, request, body, until);
                 if (r != CEL_EUNROUTABLE && r != CEL_EUNKNOWN)
                         return r;
                 /* Nobody knows whether that one has arrived: send it again at once, for a reply that comes twice is dropped. */
@@ -141,53 +110,51 @@ static void note_lost(cel_ctx *ctx, const cel_request *request, const char *why)
 }
 
 /* Whoever waits is told at least why there is no result. */
-static int send_failure(cel_ctx *ctx, cel_request *request, answer *a, int r)
+static int send_failure(cel_ctx *ctx, cel_request *request, cel__buf *body, int r)
 {
         cel_request_fail(request, "RuntimeError", "builtins", "the result cannot be sent: %s",
                          cel_ctx_error_text(ctx, r));
-        answer_fini(a);
-        answer_init(a);
-        r = encode(request, NULL, true, a);
-        return r < 0 ? cel__ctx_bare(ctx, r) : send_repeatedly(ctx, request, a, cel_ctx_now(ctx));
+        cel__buf_clear(body, 0);
+        r = encode(request, NULL, true, body);
+        return r < 0 ? cel__ctx_bare(ctx, r) : send_repeatedly(ctx, request, body, cel_ctx_now(ctx));
 }
 
 bool answer_send(cel_ctx *ctx, cel_request *request)
 {
         cel_rpc_server *server = request->server;
         cel_time now = cel__ctx_about_now(ctx);
-        answer a;
+        cel__buf body;
 
         if (cel__seen_has(server->missing, request->wire.reply_queue, now)) {
                 note_lost(ctx, request, "the queue is gone");
                 return false;
         }
-        drop_args(request);
-        answer_init(&a);
-        int r = cel__ctx_bare(ctx, encode(request, CEL_TAKE(request->result), true, &a));
+        cel__buf_init(&body, RPC_BODY_BYTES_MAX);
+        int r = cel__ctx_bare(ctx, encode(request, CEL_TAKE(request->result), true, &body));
         bool unfit = r < 0;
         if (!unfit) {
-                r = send_repeatedly(ctx, request, &a, now);
+                r = send_repeatedly(ctx, request, &body, now);
                 unfit = r == CEL_ETOOBIG;
         }
         if (unfit)
-                r = send_failure(ctx, request, &a, r);
+                r = send_failure(ctx, request, &body, r);
         if (r == CEL_EUNROUTABLE && is_gone(ctx, request, now))
                 cel__seen_add(server->missing, request->wire.reply_queue, cel_ctx_now(ctx));
         if (r < 0)
                 note_lost(ctx, request, cel_ctx_error_text(ctx, r));
-        answer_fini(&a);
+        cel__buf_fini(&body);
         return r >= 0;
 }
 
 static int send_sign_of_life(cel_ctx *ctx, const cel_request *request)
 {
-        answer a;
+        cel__buf body;
 
-        answer_init(&a);
-        int r = encode(request, NULL, false, &a);
+        cel__buf_init(&body, RPC_BODY_BYTES_MAX);
+        int r = encode(request, NULL, false, &body);
         if (r >= 0)
-                r = publish(ctx, request, &a);
-        answer_fini(&a);
+                r = publish(ctx, request, &body);
+        cel__buf_fini(&body);
         return r;
 }
 

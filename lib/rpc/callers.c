@@ -86,11 +86,6 @@ unsigned callers_waiting(callers *c)
         return n;
 }
 
-bool callers_pack(const callers *c)
-{
-        return c->driver->publish_parcel != NULL;
-}
-
 const char *callers_reply_queue(const callers *c)
 {
         return c->names[c->in_use];
@@ -213,28 +208,10 @@ typedef struct outcome {
         int status;
         json_t *result;            /* owned */
         cel__error_detail *detail; /* a reference */
-        char *text;                /* owned; the whole reply; NULL: it came as a parcel, or is none */
-        const cel__reply *reply;   /* borrowed; NULL: it is none */
+        char *text;                /* owned; the whole reply; NULL: it is none, or memory is out */
+        bool is_reply;
         char why[256];
 } outcome;
-
-/* The reply as text, whatever it says. Returns the status of its call. */
-static int take_text(outcome *o, char **ret_text)
-{
-        cel__buf text;
-
-        if (!o->text && o->reply) {
-                cel__reply reply = *o->reply;
-
-                reply.result = o->result;
-                cel__buf_init(&text, CALLERS_BODY_BYTES_MAX);
-                if (cel__reply_write(&reply, &text) >= 0)
-                        o->text = strndup((const char *)cel__buf_head(&text), cel__buf_used(&text));
-                cel__buf_fini(&text);
-        }
-        *ret_text = CEL_TAKE(o->text);
-        return *ret_text ? 0 : o->reply ? CEL_ENOMEM : o->status;
-}
 
 /* Give the outcome to whoever waits for it, who takes what it owns then. */
 static void hand_over(callers *c, const char *msg_id, outcome *o)
@@ -242,12 +219,14 @@ static void hand_over(callers *c, const char *msg_id, outcome *o)
         pthread_mutex_lock(&c->mutex);
         pending_call *call = find_locked(c, msg_id);
         if (call && !call->done) {
-                int status = call->as_text ? take_text(o, &call->text) : o->status;
-
+                if (call->as_text && o->is_reply) { /* whatever the reply says, the call has its text */
+                        call->text = CEL_TAKE(o->text);
+                        o->status = call->text ? 0 : CEL_ENOMEM;
+                }
                 call->result = CEL_TAKE(o->result);
                 call->detail = CEL_TAKE(o->detail);
                 memcpy(call->why, o->why, sizeof(call->why));
-                finish_locked(call, status);
+                finish_locked(call, o->status);
         } else {
                 c->counts.replies_late++;
         }
@@ -286,7 +265,7 @@ static void read_failure(callers *c, const cel__reply *reply, outcome *o)
 /* `result` is the caller's alone, on whatever thread that is. Takes it, and `text`, which may be NULL. */
 static void take_reply(callers *c, const cel__reply *reply, json_t *result, char *text)
 {
-        outcome o = {.result = result, .text = text, .reply = reply};
+        outcome o = {.result = result, .text = text, .is_reply = true};
 
         if (reply->failure)
                 read_failure(c, reply, &o);
@@ -349,13 +328,9 @@ static void on_delivery(void *arg, const cel__delivery *arrived)
 {
         callers *c = arg;
         cel__delivery delivery = *arrived;
-        int r = 0;
 
         c->arrived++;
-        if (delivery.parcel)
-                take_reply(c, cel__reply_of(delivery.parcel), cel__reply_take_result(delivery.parcel), NULL);
-        else
-                r = read_body(c, &delivery);
+        int r = read_body(c, &delivery);
         c->driver->settle(&delivery, r >= 0 ? CEL_SETTLE_ACK : CEL_SETTLE_REJECT);
 }
 
@@ -401,7 +376,6 @@ static int open_reply_queue(cel_ctx *ctx, callers *c)
                                              .acks_may_wait = true, /* a reply that comes twice is dropped */
                                              .outlasts_stop = true,
                                              .on_lost = on_lost,
-                                             .takes = &cel__reply_parcel,
                                              .on_delivery = on_delivery,
                                              .arg = c};
         void *subscription;

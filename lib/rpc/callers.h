@@ -56,9 +56,6 @@ const char *callers_reply_queue(const callers *c);
 /* Does the bus take no messages at the moment? Then replies wait, too. */
 bool callers_are_blocked(callers *c);
 
-/* Does the bus take parcels instead of bodies? */
-bool callers_pack(const callers *c);
-
 /* Wait until the reply queue is there and consumed from.
  * Errors: as driver->subscribe; CEL_ECLOSED. */
 int callers_await_replies(cel_ctx *ctx, callers *c);

@@ -137,14 +137,7 @@ typedef struct outgoing {
         char exchange[NAME_BYTES_MAX + sizeof("_fanout")];
         char routing_key[2 * NAME_BYTES_MAX + 2];
         cel__buf body;
-        cel__parcel *parcel; /* a reference; instead of the body; NULL: there is one */
 } outgoing;
-
-static void drop_content(outgoing *s)
-{
-        cel__buf_fini(&s->body);
-        s->parcel = cel__parcel_unref(s->parcel);
-}
 
 /* Whom it is for, for sentences. */
 static const char *describe(const outgoing *s, char *text, size_t text_bytes)
@@ -175,8 +168,8 @@ static int address(cel_ctx *ctx, outgoing *s)
                         NAME_BYTES_MAX);
 }
 
-/* Takes arguments and context. `call` is NULL for a cast. */
-static int encode_as(cel_ctx *ctx, const callers *c, outgoing *s, json_t *args, json_t *context,
+/* `call` is NULL for a cast. */
+static int encode_as(cel_ctx *ctx, const callers *c, outgoing *s, const json_t *args, const json_t *context,
                      const pending_call *call)
 {
         const settings *to = s->settings;
@@ -192,14 +185,7 @@ static int encode_as(cel_ctx *ctx, const callers *c, outgoing *s, json_t *args, 
                                 .context = context};
 
         cel__uuid_hex(s->unique_id);
-        int r;
-        if (callers_pack(c) && !s->asked) {
-                r = cel__request_pack(&request, &s->parcel);
-        } else {
-                r = cel__request_encode(&request, &s->body);
-                json_decref(args);
-                json_decref(context);
-        }
+        int r = cel__request_encode(&request, &s->body);
         if (r == CEL_EINVAL && s->asked)
                 return cel_fail(ctx, r, "the request is no JSON object with a method, or not UTF-8");
         if (r == CEL_EINVAL)
@@ -218,12 +204,13 @@ static int encode(cel_ctx *ctx, const callers *c, outgoing *s, const pending_cal
                 return encode_as(ctx, c, s, NULL, NULL, call);
         int r = cel__convert_args(ctx, serializer, CEL__TO_SEND, s->context, s->args, &args);
 
-        json_decref(CEL_TAKE(s->args)); /* so that nobody else has what is sent */
+        json_decref(CEL_TAKE(s->args)); /* they may be large, and the call long */
         if (r >= 0)
                 r = cel__convert_context(ctx, serializer, CEL__TO_SEND, s->context, &context);
         if (r >= 0)
-                return encode_as(ctx, c, s, args, context, call);
+                r = encode_as(ctx, c, s, args, context, call);
         json_decref(args);
+        json_decref(context);
         return r;
 }
 
@@ -245,7 +232,6 @@ static int deliver(cel_ctx *ctx, callers *c, const outgoing *s, bool awaited)
         cel__publishing publishing = {
                 .queue = &exchange,
                 .message = &message,
-                .parcel = s->parcel,
                 .flags = (mandatory ? CEL_PUBLISH_MANDATORY : 0) |
                          (awaited && !s->settings->waits_out_alarms ? CEL__PUBLISH_CALL : 0),
                 .retry = s->settings->retry,
@@ -277,8 +263,6 @@ static int deliver_call(cel_ctx *ctx, callers *c, const outgoing *s, pending_cal
 {
         cel__interrupt sending;
 
-        if (s->parcel) /* within a process, what has a taker is sent without waiting */
-                return deliver(ctx, c, s, true);
         cel__interrupt_enter(&sending, ctx);
         callers_note_sending(c, call, &sending);
         int r = deliver(ctx, c, s, true);
@@ -301,7 +285,7 @@ static int converse(cel_ctx *ctx, callers *c, outgoing *s, pending_call *call)
                 return fail_late(ctx, c, s, "reply", false);
         if (r < 0)
                 return r;
-        drop_content(s); /* it may be large, and waiting long */
+        cel__buf_fini(&s->body); /* it may be large, and waiting long */
         r = callers_await(ctx, c, call, monitor_ms);
         if (r == CEL_ETIMEDOUT)
                 return fail_late(ctx, c, s, cel_ctx_now(ctx).ns >= deadline.ns ? "reply" : "sign of life",
@@ -369,7 +353,7 @@ static int begin(cel_ctx *ctx, const cel_rpc_client *client, const cel_rpc_optio
 
 static void end(callers *c, outgoing *sending)
 {
-        drop_content(sending);
+        cel__buf_fini(&sending->body);
         json_decref(sending->context);
         json_decref(sending->args);
         callers_unref(c);

@@ -41,10 +41,8 @@ void request_unref(cel_request *request)
         cel_future_unref(request->done);
         json_decref(request->context);
         json_decref(request->args);
-        free(request->text);
         if (request->opened)
                 cel__envelope_fini(&request->envelope);
-        cel__parcel_unref(request->parcel);
         cel__buf_fini(&request->plain);
         cel__buf_fini(&request->failure);
         if (request->on_end)
@@ -78,7 +76,7 @@ bool request_settle(cel_request *q, cel_settlement how)
         q->settled = true;
         if (how == CEL_SETTLE_ACK)
                 remember_anew(q);
-        else if (how == CEL_SETTLE_REQUEUE && (q->opened || q->parcel) && *q->wire.unique_id)
+        else if (how == CEL_SETTLE_REQUEUE && q->opened && *q->wire.unique_id)
                 cel__seen_remove(q->server->seen,
                                  q->wire.unique_id); /* it is to be handled when it comes again */
         return q->server->driver->settle(&q->arrival.delivery, how) >= 0;
@@ -94,17 +92,7 @@ void request_drop(cel_request *q, cel_settlement how)
 
 const char *cel_request_text(cel_request *request)
 {
-        cel__buf text;
-
-        if (!request->parcel)
-                return request->envelope.text;
-        if (request->text)
-                return request->text;
-        cel__buf_init(&text, RPC_BODY_BYTES_MAX);
-        if (cel__request_write(&request->wire, &text) >= 0)
-                request->text = strndup((const char *)cel__buf_head(&text), cel__buf_used(&text));
-        cel__buf_fini(&text);
-        return request->text;
+        return request->envelope.text;
 }
 
 const char *cel_request_method(const cel_request *request)

@@ -51,15 +51,6 @@ static int name_fanout_queue(cel_ctx *ctx, cel_rpc_server *server, const char *f
         return 0;
 }
 
-/* Who acknowledges late shows the message to its handlers, and that is one with a body. */
-static bool shows_messages(const cel_rpc_server *server)
-{
-        for (unsigned i = 0; i < server->asked_n; i++)
-                if (server->asked[i]->ack_late || server->asked[i]->casts_ack_late)
-                        return true;
-        return false;
-}
-
 /* Consume the topic's queue, this server's own, and the one for fanout casts. */
 static int subscribe(cel_ctx *ctx, cel_rpc_server *server)
 {
@@ -98,7 +89,6 @@ static int subscribe(cel_ctx *ctx, cel_rpc_server *server)
                 .queues_n = sizeof(queues) / sizeof(queues[0]),
                 .prefetch = server->concurrency + AHEAD,
                 .sparing = !settings->fanout_stream, /* a channel remembers where in one stream it is */
-                .takes = shows_messages(server) ? NULL : &cel__request_parcel,
                 .on_delivery = turns_on_delivery,
                 .arg = server};
         return server->driver->subscribe(ctx, server->bus, &options, &server->subscription);

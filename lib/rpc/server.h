@@ -100,11 +100,9 @@ struct cel_request {
         cel__buf plain; /* the decompressed body, if it came compressed */
         cel__envelope envelope;
         bool opened;               /* there is an envelope */
-        cel__parcel *parcel;       /* a reference; what came instead of a body; NULL: one did */
-        cel__request wire;         /* borrowed, from the envelope or the parcel */
+        cel__request wire;         /* borrowed, from the envelope */
         json_t *context;           /* owned */
         json_t *args;              /* owned; as the handler sees them; NULL: none came */
-        char *text;                /* owned; of a parcel, once somebody has asked for its text */
         cel_time deadline;         /* of its caller, at the latest */
         cel_future *done;          /* owned; of a call that is monitored: the handler has returned */
         void (*on_end)(void *arg); /* NULL: none */

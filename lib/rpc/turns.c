@@ -211,17 +211,6 @@ static cel_time deadline_of(const cel_request *q)
         return ms < 0 ? CEL_TIME_NEVER : cel_time_add_ms(q->arrival.came, ms);
 }
 
-/* Nothing has to be read. */
-static int unpack(cel_request *q)
-{
-        q->parcel = cel__parcel_ref(q->arrival.delivery.parcel);
-        q->wire = *cel__request_of(q->parcel);
-        if (!q->wire.version)
-                q->wire.version = "1.0";
-        q->context = q->wire.context ? cel_json_ref(q->wire.context) : cel__request_no_context();
-        return q->context ? 0 : CEL_ENOMEM;
-}
-
 /* The bytes that a request counts for while it is here. */
 static size_t bytes_for(const cel_rpc_server *server, const char *body, size_t n)
 {
@@ -247,9 +236,6 @@ static int check_size(cel_request *q, const char *body, size_t n)
 /* Find out what was asked. On failure, q->why is a sentence. */
 static int decode(cel_request *q)
 {
-        if (q->arrival.delivery.parcel)
-                return unpack(q);
-
         const void *body;
         size_t n;
         int r = cel__body_plain(q->arrival.delivery.message, &q->plain, &body, &n, q->why, sizeof(q->why));
@@ -305,14 +291,14 @@ static void drop_duplicate(cel_request *copy, cel_request *q)
 static void admit(cel_request *q)
 {
         cel_rpc_server *server = q->server;
-        cel_request *late = !q->parcel && q->arrival.delivery.message->redelivered ? find_late(q) : NULL;
+        cel_request *late = q->arrival.delivery.message->redelivered ? find_late(q) : NULL;
 
         server->stats.received++;
-        if (late || (!q->parcel && is_duplicate(q))) { /* within a process no acknowledgement is lost */
+        if (late || is_duplicate(q)) {
                 drop_duplicate(q, late);
                 return;
         }
-        if (!q->parcel && *q->wire.unique_id)
+        if (*q->wire.unique_id)
                 cel__seen_add(server->seen, q->wire.unique_id, q->arrival.came);
         q->lane = dispatch_find(server, &q->wire);
         begin_in_turn(q);
@@ -346,9 +332,7 @@ static cel_request *request_new(cel_rpc_server *server, const cel__delivery *del
         q->refs = 1;
         q->server = server;
         q->arrival.delivery = *delivery;
-        q->bytes = delivery->parcel
-                           ? bytes_for(server, NULL, delivery->parcel->bytes)
-                           : bytes_for(server, delivery->message->body, delivery->message->body_bytes);
+        q->bytes = bytes_for(server, delivery->message->body, delivery->message->body_bytes);
         q->wire.unique_id = "";
         cel__plain_init(&q->plain, server ? server->intake.memory : NULL);
         cel__buf_init(&q->failure, FAILURE_BYTES_MAX);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/reply.h"
-#include "base/list.h"
 #include "wire/explain.h"
 #include "wire/members.h"
 
@@ -16,7 +15,7 @@ static int put_failure(const cel__reply *reply, cel__buf *out)
         return r < 0 ? r : cel__json_write_string(reply->failure, reply->failure_bytes, out);
 }
 
-int cel__reply_write(const cel__reply *reply, cel__buf *out)
+static int put_reply(const cel__reply *reply, cel__buf *out)
 {
         const char *text = reply->result_text;
         int r = text ? cel__put_member_text(out, "result", text, strlen(text))
@@ -40,85 +39,11 @@ int cel__reply_encode(const cel__reply *reply, cel__buf *out)
 
         cel__buf_init(&inner, out->bytes_max);
         cel__buf_reserve(&inner, CEL__USUAL_BYTES, NULL);
-        int r = cel__reply_write(reply, &inner);
+        int r = put_reply(reply, &inner);
         if (r >= 0)
                 r = cel__envelope_wrap((const char *)cel__buf_head(&inner), cel__buf_used(&inner), out);
         cel__buf_fini(&inner);
         return r;
-}
-
-/* --- Parcels ---------------------------------------------------------------------------------- */
-
-typedef struct packed {
-        cel__parcel parcel;
-        cel__reply reply; /* owned: the result; the strings are in `text` */
-        char text[];
-} packed;
-
-const cel__reply *cel__reply_of(const cel__parcel *parcel)
-{
-        return &cel__container(parcel, const packed, parcel)->reply;
-}
-
-json_t *cel__reply_take_result(cel__parcel *parcel)
-{
-        packed *p = cel__container(parcel, packed, parcel);
-        json_t *result = (json_t *)(uintptr_t)p->reply.result;
-
-        p->reply.result = NULL;
-        return result;
-}
-
-static int write_packed(const cel__parcel *parcel, cel__buf *body)
-{
-        return cel__reply_encode(cel__reply_of(parcel), body);
-}
-
-static void free_packed(cel__parcel *parcel)
-{
-        json_decref(cel__reply_take_result(parcel));
-        free(cel__container(parcel, packed, parcel));
-}
-
-const cel__parcel_kind cel__reply_parcel = {.write = write_packed, .free = free_packed};
-
-static char *put(char *to, const char *text, size_t n)
-{
-        memcpy(to, text, n);
-        to[n] = '\0';
-        return to + n + 1;
-}
-
-int cel__reply_pack(const cel__reply *reply, cel__parcel **ret_parcel)
-{
-        size_t msg_id_n = strlen(reply->msg_id), unique_id_n = strlen(reply->unique_id);
-        size_t n = msg_id_n + 1 + unique_id_n + 1 + (reply->failure ? reply->failure_bytes + 1 : 0);
-        packed *p = malloc(sizeof(*p) + n);
-        json_t *result = (json_t *)(uintptr_t)reply->result;
-
-        if (!p) {
-                json_decref(result);
-                return CEL_ENOMEM;
-        }
-        *p = (packed){.parcel = {.kind = &cel__reply_parcel, .refs = 1, .bytes = sizeof(*p) + n},
-                      .reply = *reply};
-        char *text = p->text;
-        p->reply.msg_id = text;
-        text = put(text, reply->msg_id, msg_id_n);
-        p->reply.unique_id = text;
-        text = put(text, reply->unique_id, unique_id_n);
-        if (reply->failure) {
-                p->reply.failure = text;
-                put(text, reply->failure, reply->failure_bytes);
-        }
-        int r = cel__json_pack_up(result, &p->parcel.bytes, &result);
-        if (r < 0) {
-                free(p);
-                return r;
-        }
-        p->reply.result = result;
-        *ret_parcel = &p->parcel;
-        return 0;
 }
 
 int cel__reply_decode(const cel__envelope *envelope, cel__reply *ret_reply, const char **ret_msg_id,

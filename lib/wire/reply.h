@@ -5,7 +5,6 @@
 #define CEL_WIRE_REPLY_H
 
 #include "wire/envelope.h"
-#include "wire/parcel.h"
 
 typedef struct cel__reply {
         const json_t *result;    /* NULL: null */
@@ -21,9 +20,6 @@ typedef struct cel__reply {
  * Errors: as cel__json_write(). */
 int cel__reply_encode(const cel__reply *reply, cel__buf *out);
 
-/* The same without its envelope. */
-int cel__reply_write(const cel__reply *reply, cel__buf *out);
-
 /* Read what came in an envelope; on failure, `why` is a sentence, and *ret_msg_id is whom it was for, or NULL.
  * Owns:   everything is borrowed from the envelope.
  * Errors: CEL_EDECODE. */
@@ -36,14 +32,5 @@ int cel__reply_decode(const cel__envelope *envelope, cel__reply *ret_reply, cons
  * Errors: as cel__envelope_open(), cel__reply_decode(). */
 int cel__reply_open(const void *body, size_t n, cel__envelope *ret_envelope, cel__reply *ret_reply,
                     json_t **ret_result, const char **ret_msg_id, char *why, size_t why_bytes);
-
-/* The reply as it is in memory; takes its result, as cel__request_pack() does. */
-extern const cel__parcel_kind cel__reply_parcel;
-int cel__reply_pack(const cel__reply *reply, cel__parcel **ret_parcel);
-
-/* What is in it: borrowed, as long as you have a reference. Its result can be taken out, once, by the only one who reads it; then it
- * is his alone. */
-const cel__reply *cel__reply_of(const cel__parcel *parcel);
-json_t *cel__reply_take_result(cel__parcel *parcel);
 
 #endif

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/request.h"
-#include "base/list.h"
 #include "wire/bytes.h"
 #include "wire/explain.h"
 #include "wire/json_simple.h"
 #include "wire/members.h"
 
 #include <limits.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,7 +38,7 @@ static int put_asked(const cel__request *q, cel__buf *out)
         return r;
 }
 
-int cel__request_write(const cel__request *q, cel__buf *out)
+static int put_request(const cel__request *q, cel__buf *out)
 {
         int r = put_asked(q, out);
 
@@ -65,7 +65,7 @@ int cel__request_encode(const cel__request *request, cel__buf *out)
                 return CEL_EINVAL;
         cel__buf_init(&inner, out->bytes_max);
         cel__buf_reserve(&inner, CEL__USUAL_BYTES, NULL);
-        int r = cel__request_write(request, &inner);
+        int r = put_request(request, &inner);
         if (r >= 0)
                 r = cel__envelope_wrap((const char *)cel__buf_head(&inner), cel__buf_used(&inner), out);
         cel__buf_fini(&inner);
@@ -90,95 +90,6 @@ json_t *cel__request_no_context(void)
         made->refcount = 1; /* another thread was quicker */
         json_decref(made);
         return there;
-}
-
-/* --- Parcels ---------------------------------------------------------------------------------- */
-
-typedef struct packed {
-        cel__parcel parcel;
-        cel__request request; /* owned: arguments and context; the strings are in `text` */
-        char text[];
-} packed;
-
-const cel__request *cel__request_of(const cel__parcel *parcel)
-{
-        return &cel__container(parcel, const packed, parcel)->request;
-}
-
-void cel__request_drop_args(cel__parcel *parcel)
-{
-        cel__request *request = &cel__container(parcel, packed, parcel)->request;
-
-        if (atomic_load(&parcel->refs) > 1)
-                return;
-        json_decref((json_t *)(uintptr_t)request->args);
-        request->args = NULL;
-}
-
-static int write_packed(const cel__parcel *parcel, cel__buf *body)
-{
-        return cel__request_encode(cel__request_of(parcel), body);
-}
-
-static void free_packed(cel__parcel *parcel)
-{
-        packed *p = cel__container(parcel, packed, parcel);
-
-        json_decref((json_t *)(uintptr_t)p->request.args);
-        json_decref((json_t *)(uintptr_t)p->request.context);
-        free(p);
-}
-
-const cel__parcel_kind cel__request_parcel = {.write = write_packed, .free = free_packed};
-
-/* Takes the object; NULL is an empty one. Unless it is needed, an empty one becomes NULL. */
-static int pack_object(const json_t *object, bool needed, size_t *bytes, const json_t **ret_packed)
-{
-        json_t *own = object ? (json_t *)(uintptr_t)object : json_object(), *made = NULL;
-        int r = !own ? CEL_ENOMEM : !json_is_object(own) ? CEL_EINVAL : 0;
-
-        if (r < 0 || (!needed && json_object_size(own) == 0)) {
-                json_decref(own);
-                return r;
-        }
-        r = cel__json_pack_up(own, bytes, &made);
-        *ret_packed = made;
-        return r;
-}
-
-int cel__request_pack(const cel__request *request, cel__parcel **ret_parcel)
-{
-        const char *from[] = {request->method, request->name_space,  request->version,
-                              request->msg_id, request->reply_queue, request->unique_id};
-        enum { STRINGS = sizeof(from) / sizeof(from[0]) };
-        size_t lengths[STRINGS], n = 0;
-
-        for (size_t i = 0; i < STRINGS; i++)
-                n += lengths[i] = from[i] ? strlen(from[i]) + 1 : 0;
-        packed *p = malloc(sizeof(*p) + n);
-        if (!p) {
-                json_decref((json_t *)(uintptr_t)request->args);
-                json_decref((json_t *)(uintptr_t)request->context);
-                return CEL_ENOMEM;
-        }
-        *p = (packed){.parcel = {.kind = &cel__request_parcel, .refs = 1, .bytes = sizeof(*p) + n},
-                      .request = {.monitor_s = request->monitor_s}};
-        const char **to[STRINGS] = {&p->request.method, &p->request.name_space,  &p->request.version,
-                                    &p->request.msg_id, &p->request.reply_queue, &p->request.unique_id};
-        char *text = p->text;
-        for (size_t i = 0; i < STRINGS; i++) {
-                if (from[i])
-                        *to[i] = memcpy(text, from[i], lengths[i]);
-                text += lengths[i];
-        }
-        int args = pack_object(request->args, true, &p->parcel.bytes, &p->request.args);
-        int context = pack_object(request->context, false, &p->parcel.bytes, &p->request.context);
-        if (args < 0 || context < 0) {
-                free_packed(&p->parcel);
-                return args < 0 ? args : context;
-        }
-        *ret_parcel = &p->parcel;
-        return 0;
 }
 
 /* --- Decoding --------------------------------------------------------------------------------- */

@@ -5,7 +5,6 @@
 #define CEL_WIRE_REQUEST_H
 
 #include "wire/envelope.h"
-#include "wire/parcel.h"
 
 typedef struct cel__request {
         /* JSON text instead of method, args, name_space, version and context; NULL: there are these. */
@@ -24,9 +23,6 @@ typedef struct cel__request {
 /* Append the request in its envelope, with the bytes that oslo.messaging would send. Without `args`, they are {}.
  * Errors: as cel__json_write(), and CEL_EINVAL for args or a context that are no objects. */
 int cel__request_encode(const cel__request *request, cel__buf *out);
-
-/* The same without its envelope. */
-int cel__request_write(const cel__request *request, cel__buf *out);
 
 /* Read what came in an envelope; on failure, `why` is a sentence.
  * Owns:   *ret_context is yours; everything else in *ret_request is borrowed from the envelope.
@@ -50,17 +46,5 @@ int cel__request_open(const void *body, size_t n, cel__envelope *ret_envelope, c
  * counted, so it may be used as one that is yours.
  * Errors: NULL: memory is out. */
 json_t *cel__request_no_context(void);
-
-/* The request as it is in memory.
- * Owns:   takes its arguments and its context, whatever it returns. *ret_parcel is a reference of yours.
- * Errors: as cel__request_encode(). */
-extern const cel__parcel_kind cel__request_parcel;
-int cel__request_pack(const cel__request *request, cel__parcel **ret_parcel);
-
-/* What is in it: borrowed, as long as you have a reference. A context that is empty is NULL. */
-const cel__request *cel__request_of(const cel__parcel *parcel);
-
-/* Its arguments are not needed any more: they are freed now, unless somebody else has the parcel, too. */
-void cel__request_drop_args(cel__parcel *parcel);
 
 #endif
