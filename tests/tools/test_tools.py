@@ -378,10 +378,9 @@ def guide(tree):
     tree.write('lib/low/way_test.c', 'TEST(a_way_is_short)\n{\n}\n')
     tree.write('tests/functional/test_way.py', 'def test_way():\n    pass\n')
     tree.write('docs/BRIDGE-ANSWERS.md', ANSWERS)
-    tree.write('docs/BRIDGE-OPERATIONS.md', '')
     tree.write('docs/BRIDGE-HTTP.md', '')
     tree.write('tests/README.md', PROOF)
-    tree.write('docs/SEEING-INSIDE.md', '`WAY-LOST`\n')
+    tree.write('docs/LOG.md', '`WAY-LOST`\n')
     tree.write('lib/low/lost.c', 'cel_warn(NULL, "WAY-LOST", "");\n')
     tree.write('bridge/verdict/verdicts.def', VERDICTS)
     tree.write('docs/PROGRAMMING.md', GUIDE)
@@ -420,7 +419,7 @@ def test_docs_accepts_excerpts_and_output_as_they_are(guide):
     ('docs/OSLO.md', OSLO.replace('`ssl`', 'ssl'), 'OSLO.md: option ssl of lib/driver/options.c is not in it'),
     ('lib/driver/options.c', '', 'options.c: no option is found in it'),
     ('docs/BRIDGE-ANSWERS.md', ANSWERS.replace('| OK | done', '| RETRY | done'), 'BRIDGE-ANSWERS.md: the table "| status | verdict | |" is not that of'),
-    ('lib/low/way.c', 'cel_warn(NULL, "WAY-FOUND", "");\n', 'way.c: neither docs/BRIDGE-OPERATIONS.md nor docs/BRIDGE-HTTP.md nor docs/SEEING-INSIDE.md knows the log id WAY-FOUND'),
+    ('lib/low/way.c', 'cel_warn(NULL, "WAY-FOUND", "");\n', 'way.c: neither docs/LOG.md nor docs/BRIDGE-HTTP.md knows the log id WAY-FOUND'),
     ('tests/README.md', '', 'tests/README.md: no test is found in it'),
     ('tests/README.md', PROOF.replace(':test_way', ':test_road'), 'tests/README.md: there is no test test_road in test_way'),
 ])
