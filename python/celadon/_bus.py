@@ -8,7 +8,9 @@ import asyncio
 import itertools
 import logging
 import os
+import threading
 import time
+import urllib.parse
 from collections.abc import Iterator
 from typing import Any, Optional, Protocol
 
@@ -17,6 +19,7 @@ from celadon import _core, _gates
 LOG = logging.getLogger('celadon')
 LEVELS = {'ERROR': logging.ERROR, 'WARN': logging.WARNING, 'INFO': logging.INFO, 'DEBUG': logging.DEBUG}
 TAKEN_AT_ONCE = 64
+SWEEP_S = 0.5  # whoever has deleted the file of a bus may be deleting the files beside it, and would take those of a new bus, too
 COUNTED = {
     'reconnects': 'Connections that were lost and made again.',
     'lost_queues': 'Queues or consumers that the broker had forgotten, and that were made again.',
@@ -32,7 +35,7 @@ class Receiver(Protocol):
     def flush(self) -> None: ...
     def add_thread(self) -> None: ...  # all that take from its inbox are busy, or there is none yet
     def end(self) -> None: ...
-    def lose_bus(self, why: str) -> None: ...  # the file of a bus was deleted, which may be this one's
+    def lose_bus(self, url: str, why: str) -> None: ...  # the file of that URL's bus was deleted; this receiver may be on another bus
 
 
 def _counter(text: str) -> Optional[str]:
@@ -56,7 +59,8 @@ class _Use:
 
     def __init__(self, transport: _core.Transport):
         self.transport = transport
-        self.users: set[int] = set()
+        self.users: dict[int, bool] = {}  # by id(): whether the user keeps the transport
+        self.is_lost = False  # the file of its bus was deleted: it gets no new users, and the URL gets a new transport when the last one has left
 
 
 class Process:
@@ -74,8 +78,8 @@ class Process:
 
     # --- Transports
 
-    def transport(self, url: str, user: object) -> _core.Transport:
-        """The transport of that URL, until each user that has asked for it has released it."""
+    def transport(self, url: str, user: object, keeps: bool = True) -> _core.Transport:
+        """The transport of that URL, until each user that has asked for it has released it. A user that `keeps` nothing asks again for each message."""
         use = self._uses.get(url)
         if use and id(user) in use.users and self._pumps:
             return use.transport
@@ -86,8 +90,10 @@ class Process:
             if url not in self._uses:  # opening waits for nothing, so no greenlet has to switch
                 opened = _Use(_gates.result(_core.open(url)))
                 self._uses.setdefault(url, opened)
-            self._uses[url].users.add(id(user))
-            return self._uses[url].transport
+            use = self._uses[url]
+            if not use.is_lost:
+                use.users[id(user)] = keeps
+            return use.transport
 
     def leave(self, url: str, user: object) -> Optional[_core.Transport]:
         """The user needs that URL's transport no more. Returns it if nobody does: it is to be closed."""
@@ -95,10 +101,13 @@ class Process:
             use = self._uses.get(url)
             if not use or id(user) not in use.users:
                 return None
-            use.users.remove(id(user))
+            del use.users[id(user)]
             if use.users:
                 return None
             del self._uses[url]
+            if use.is_lost:  # under the lock: the next bus may have the same files beside it, and closing would undo its locks on them
+                _gates.result(_core.close(use.transport))
+                return None
             return use.transport
 
     def release(self, url: str, user: object) -> None:
@@ -108,6 +117,20 @@ class Process:
                 _gates.wait(_core.close(transport))
         except _gates.Error as error:  # the process ends, and the connection with it
             LOG.debug('a transport was not closed: %s', error)
+
+    def _lose_bus(self, why: str) -> None:
+        """The file that `why` names was deleted. Have all users leave its transport, so that the bus can be opened anew."""
+        with self._lock:
+            files = {url: urllib.parse.unquote(urllib.parse.urlsplit(url).path) for url in self._uses if url.startswith('bus:')}
+            urls = [url for url, file in files.items() if f' {file}: ' in why] or [url for url, file in files.items() if not file.strip('/')]
+            lost = {url: self._uses[url] for url in urls if not self._uses[url].is_lost}
+            for use in lost.values():
+                use.is_lost = True
+                use.users = {user if keeps else id(self): True for user, keeps in use.users.items()}  # the process stands in for those who only send
+        for url in lost:
+            for receiver in list(self._receivers.values()):
+                receiver.lose_bus(url, why)
+            threading.Timer(SWEEP_S, self.release, [url, self]).start()
 
     # --- What is told
 
@@ -126,8 +149,7 @@ class Process:
         if counter:
             self.count(counter)
         if text.startswith('BUS-DELETED '):
-            for receiver in list(self._receivers.values()):
-                receiver.lose_bus(text.partition(' ')[2])
+            self._lose_bus(text.partition(' ')[2])
 
     # --- What arrives
 

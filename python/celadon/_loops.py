@@ -6,7 +6,6 @@ import asyncio
 import contextvars
 import functools
 import logging
-import urllib.parse
 from collections.abc import Callable
 from types import TracebackType
 from typing import Any, Optional, TypeVar
@@ -81,7 +80,7 @@ class Link:
 class Inbox:
     """Hands what arrives for a server or listener to its loop, many at a time. Its methods are for _bus, on its thread."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, take: Callable[[Arrived], None], lose_bus: Callable[[str], None], end: Callable[[], None]):
+    def __init__(self, loop: asyncio.AbstractEventLoop, take: Callable[[Arrived], None], lose_bus: Callable[[str, str], None], end: Callable[[], None]):
         self._loop = loop
         self._take = take
         self.lose_bus = functools.partial(self._tell, lose_bus)
@@ -187,10 +186,9 @@ class Receiver:
             getattr(self._starter, 'uncancel', int)()  # since Python 3.11
             raise _errors.MessagingException(self._lost) from None
 
-    def _lose_bus(self, why: str) -> None:
+    def _lose_bus(self, url: str, why: str) -> None:
         """The file of a bus was deleted. If it is this one's, nothing comes any more: have `async with` end with an exception, as asyncio.timeout() does."""
-        file = urllib.parse.unquote(urllib.parse.urlsplit(self._link._url).path) if self._link else None
-        if file and f' {file}: ' in why and self._starter and not self._closing:
+        if self._link and self._link._url == url and self._starter and not self._closing:
             self._lost = why
             self._starter.cancel()
 

@@ -20,6 +20,7 @@ LOG = logging.getLogger('celadon')
 BATCHES_AT_ONCE = 4  # at least, if they are large
 CONCURRENCY_MAX = 60000
 THREAD_RETRY_S = 1
+BUS_RETRY_S = 1  # longer than _bus.SWEEP_S
 EXIT_S = 1  # of a process whose main thread has ended
 
 
@@ -122,6 +123,9 @@ class Listener(base.Listener):
         self._server: Optional[_core.Server] = None
         self._stopping: Optional[_core.Work] = None
         self._has_lost_executor = False
+        self._is_over = False  # the service has stopped it, or its executor has ended
+        self._changing = threading.RLock()  # held while the library's server is stopped or started anew
+        self._upstream: Any = None
         self._dispatcher: Any = None
         self._workers: Optional[_workers.Workers] = None
         self._process = _bus.here()
@@ -129,18 +133,23 @@ class Listener(base.Listener):
 
     def start(self, on_incoming_callback: Callable[[list[_Incoming]], None]) -> None:
         super().start(on_incoming_callback)
-        upstream: Any = getattr(on_incoming_callback, '__self__', None)
-        dispatcher = self._dispatcher = getattr(upstream, 'dispatcher', None)
-        _awaiting.prepare(dispatcher)
-        _answer_all(dispatcher)
-        self._watch_executor(upstream)
-        concurrency = _workers.count(upstream)
+        self._upstream = getattr(on_incoming_callback, '__self__', None)
+        self._dispatcher = getattr(self._upstream, 'dispatcher', None)
+        _awaiting.prepare(self._dispatcher)
+        _answer_all(self._dispatcher)
+        self._watch_executor()
+        self._process = _bus.here()
+        with self._changing:
+            self._start_server()
+
+    def _start_server(self) -> None:
+        self._ended, self._stopping = threading.Event(), None
+        concurrency = _workers.count(self._upstream)
         if self.batch_size > 1:
             concurrency = max(concurrency, BATCHES_AT_ONCE * self.batch_size)
-        self._process = _bus.here()
         number = self._process.add_receiver(self)
-        if self.batch_size == 1 and _workers.are_threads(upstream):
-            self._workers = _workers.Workers(upstream, self._made_of, number, self._lose_executor)
+        if self.batch_size == 1 and _workers.are_threads(self._upstream):
+            self._workers = _workers.Workers(self._upstream, self._made_of, number, self._lose_executor)
         inbox = self._workers.inbox if self._workers else None
         try:
             transport = self._process.transport(self._url, self)  # which stays open until this listener has been cleaned up
@@ -156,13 +165,14 @@ class Listener(base.Listener):
 
     def _lose_executor(self) -> None:
         """Nobody handles any more what comes: leave it to other servers."""
+        self._is_over = True
         if self._server and not self._stopping and not self._is_inherited():
             self._has_lost_executor = True
             self._stopping = _core.stop(self._server)
 
-    def _watch_executor(self, upstream: Any) -> None:
+    def _watch_executor(self) -> None:
         """Somebody may end the executor of a server that goes on, as when a service reloads."""
-        executor: Any = getattr(upstream, '_work_executor', None)
+        executor: Any = getattr(self._upstream, '_work_executor', None)
         shutdown = getattr(executor, 'shutdown', None)
 
         def end(*arguments: Any, **options: Any) -> Any:
@@ -176,27 +186,62 @@ class Listener(base.Listener):
         """Was it started before a fork? Then it serves in the parent alone."""
         return self._process is not _bus.here()
 
-    def stop(self) -> None:
-        """When this returns, all that was begun has been handed over."""
-        if self._server and not self._ended.is_set() and not self._is_inherited():
+    def _stop_server(self) -> None:
+        if self._server and not self._ended.is_set():
             self._stopping = self._stopping or _core.stop(self._server)
             _gates.wait(self._stopping)
             self._ended.wait()
             if self._workers:
                 self._workers.stop()
-        super().stop()
 
-    def cleanup(self) -> None:
-        if _awaiting.would_wait_for_itself(self._dispatcher):
-            raise RuntimeError('a coroutine cannot wait for the end of its own server: have another thread do so, as by `await asyncio.to_thread(server.wait)`')
-        server, self._server = self._server, None
-        if not server or self._is_inherited():
+    def _release_server(self, server: Optional[_core.Server]) -> None:
+        """Wait for the end of all that it has begun, and leave its transport."""
+        if not server:
             return
         try:
             _gates.wait(_core.release(server))
         except _gates.Error as error:
             LOG.warning('what a server has begun was not finished in time: %s', error)
         self._process.release(self._url, self)
+
+    def _move_to_new_bus(self) -> None:
+        """The file of the bus was deleted. Upstream has no way to tell its server, so the library's is replaced without its knowing."""
+        with self._changing:
+            if self._is_over:
+                return
+            self._stop_server()
+            server, self._server = self._server, None
+        self._release_server(server)  # without the lock, since a method that this waits for may call stop()
+        told = ''
+        while server:
+            time.sleep(BUS_RETRY_S)
+            with self._changing:
+                if self._is_over:
+                    return
+                try:
+                    self._start_server()
+                except oslo_messaging.MessagingException as error:
+                    if str(error) != told:
+                        LOG.warning('a server cannot start anew yet, and goes on trying: %s', error)
+                    told = str(error)
+                else:
+                    LOG.warning('a server hears again, on a new file: %s', self._url)
+                    return
+
+    def stop(self) -> None:
+        """When this returns, all that was begun has been handed over."""
+        if not self._is_inherited():
+            with self._changing:
+                self._is_over = True
+                self._stop_server()
+        super().stop()
+
+    def cleanup(self) -> None:
+        if _awaiting.would_wait_for_itself(self._dispatcher):
+            raise RuntimeError('a coroutine cannot wait for the end of its own server: have another thread do so, as by `await asyncio.to_thread(server.wait)`')
+        server, self._server = self._server, None
+        if not self._is_inherited():
+            self._release_server(server)
 
     # For _bus, on its thread.
 
@@ -219,8 +264,9 @@ class Listener(base.Listener):
         if self._workers and not self._workers.add():
             self.due = time.monotonic() + THREAD_RETRY_S
 
-    def lose_bus(self, why: str) -> None:
-        """The log has it, and upstream has no way to tell a server."""
+    def lose_bus(self, url: str, why: str) -> None:
+        if url == self._url:  # by another thread, since this one has to tell it of the server's end
+            threading.Thread(target=self._move_to_new_bus, name='celadon-anew', daemon=True).start()
 
     def end(self) -> None:
         try:
@@ -298,7 +344,7 @@ class Driver(base.BaseDriver):
 
     def _connect(self) -> _core.Transport:
         try:
-            return _bus.here().transport(self._library_url, self)
+            return _bus.here().transport(self._library_url, self, keeps=False)
         except _gates.Error as error:  # there is no such certificate, for one
             raise oslo_messaging.MessageDeliveryFailure(str(error)) from None
 

@@ -20,7 +20,7 @@ import weakref
 
 import pytest
 
-from parts import PATIENCE_S, poll
+from parts import PATIENCE_S, poll, program
 from test_python import run_service
 from test_python_aio import Loop, run_program
 
@@ -506,3 +506,59 @@ logging.getLogger('celadon').addHandler(Lines())
 futurist.ThreadPoolExecutor().submit(time.sleep, 60)
 ''')
     assert done.stdout == LOST + '\n', done
+
+
+SWEPT = '''
+import glob, logging.handlers, queue, shutil, subprocess
+lines, events = queue.Queue(), queue.Queue()
+logging.getLogger('celadon').addHandler(logging.handlers.QueueHandler(lines))
+folder = os.path.dirname(sys.argv[1].partition('://')[2])
+
+def hear(text):
+    while text not in lines.get(timeout=60).getMessage():
+        pass
+'''
+
+
+@pytest.mark.parametrize('patch', ['', 'import eventlet; eventlet.monkey_patch()'], ids=['threads', 'eventlet'])
+def test_a_service_whose_bus_is_swept_comes_back_on_a_new_file(tmp_path, patch):
+    """systemd sweeps /tmp file by file, so it may leave those that were written lately."""
+    done = run_service(SWEPT + f'''
+class Listening:
+    def info(self, ctxt, publisher_id, event_type, payload, metadata):
+        events.put(event_type)
+
+notifying = oslo_messaging.get_notification_transport(cfg.CONF, sys.argv[1])
+listener = oslo_messaging.get_notification_listener(notifying, [oslo_messaging.Target(topic='n')], [Listening()], executor=sys.argv[2])
+listener.start()
+for swept in 'bus.db*', 'bus.db':
+    for file in glob.glob(f'{{folder}}/{{swept}}'):
+        os.unlink(file)
+    hear('hears again'), hear('hears again')
+    assert call('t') == 1
+    oslo_messaging.Notifier(notifying, 'p', driver='messagingv2', topics=['n']).info({{}}, swept, {{}})
+    assert events.get(timeout=60) == swept
+    subprocess.run(['{program()}', 'call', '--url', f'bus://{{folder}}/bus.db', '--topic', 't', 'echo', '{{"msg": 2, "seconds": 0}}'], check=True)
+for one in server, listener:
+    one.stop(), one.wait()
+os._exit(0)
+''', f'celadon+bus://{tmp_path}/bus.db', patch)
+    assert (done.returncode, done.stdout, done.stderr) == (0, '2\n2\n', '')
+
+
+def test_a_service_whose_bus_cannot_be_made_anew_says_why_and_can_be_stopped(tmp_path):
+    done = run_service(SWEPT + '''
+shutil.rmtree(folder)
+hear('is its folder there')
+os.mkdir(folder)
+hear('hears again')
+assert call('t') == 1
+shutil.rmtree(folder)
+hear('is its folder there')
+moving = [thread for thread in threading.enumerate() if thread.name == 'celadon-anew'][-1]
+server.stop(), server.wait()
+os.mkdir(folder)
+moving.join()
+print(os.listdir(folder))
+''', f'celadon+bus://{tmp_path}/bus.db')
+    assert (done.returncode, done.stdout, done.stderr) == (0, '[]\n', '')
