@@ -75,18 +75,6 @@ bool blame_connection_close(cel__amqp *amqp, const amqp_connection_close_t *clos
                                                    : blame_request(amqp, close, method);
 }
 
-unsigned blame_look(const chore *c)
-{
-        const bool looks[] = {
-                true,      c->kind == CHORE_CONSUME, c->durable || c->made_durable, c->auto_delete, c->fanout,
-                c->passive};
-        unsigned look = 0;
-
-        for (size_t i = 0; i < sizeof(looks) / sizeof(looks[0]); i++)
-                look |= (unsigned)looks[i] << i;
-        return look;
-}
-
 /* --- Trials ----------------------------------------------------------------------------------- */
 
 int blame_begin_trial(cel_ctx *ctx, const cel__amqp *amqp, cel__amqp_channel **ret_channel)

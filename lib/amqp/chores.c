@@ -21,8 +21,10 @@ enum {
         OWNER_MS_MAX = 10000, /* between two looks whether another's queue is there */
 };
 
+static const char OTHER_DURABILITY[] = "inequivalent arg 'durable'";
+
 /* Try it again, but later each time. */
-static void postpone(cel_ctx *ctx, chore *c)
+static void postpone_chore(cel_ctx *ctx, chore *c)
 {
         c->retry_ms = c->retry_ms == 0 ? RETRY_MS_MIN : c->retry_ms * 2;
         if (c->retry_ms > RETRY_MS_MAX)
@@ -56,13 +58,13 @@ static void chore_failed(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, int
         bool news = strcmp(c->error_text, text) != 0;
 
         snprintf(c->error_text, sizeof(c->error_text), "%s", text);
-        c->spared = false;
-        if (c->awaited && code == CEL_ENOTFOUND) {
+        c->traits &= ~SPARED;
+        if (chore_has(c, QUEUE_AWAITED) && code == CEL_ENOTFOUND) {
                 await_owner(ctx, channel, c);
                 return;
         }
         if (!cel_future_done(c->outcome)) {
-                chore_end(channel, c, code);
+                chore_end(c, code);
                 return;
         }
         const char *remedy = refusal_remedy(text);
@@ -70,159 +72,135 @@ static void chore_failed(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, int
                 cel_warn(NULL, "TRANSPORT-NOT-RESTORED", "%s: queue \"%s\": %s%s%s; trying again",
                          channel->amqp->name, c->queue, c->error_text, remedy ? "; " : "",
                          remedy ? remedy : "");
-        postpone(ctx, c);
+        postpone_chore(ctx, c);
 }
 
-/* Quorum queues and streams are durable or none. */
-static bool may_be_transient(const chore *c)
-{
-        cel_auto_free char *type = NULL;
+/* --- Refusals ---------------------------------------------------------------------------------- */
 
-        return cel_headers_get_str(c->arguments, "x-queue-type", &type) < 0 || strcmp(type, "classic") == 0;
+static void warn_not_durable(cel__amqp_channel *channel, chore *c)
+{
+        cel_warn(
+                NULL, "TRANSPORT-NOT-DURABLE",
+                "%s: queue \"%s\" or its exchange exists and is not durable: a restart of the broker loses what is queued",
+                channel->amqp->name, c->queue);
 }
 
-/* Queue or exchange exist and are not durable. Who may do without declares them so. */
-static bool falls_back(cel__amqp_channel *channel, chore *c)
+static void take_as_it_is(cel__amqp_channel *channel, chore *c)
 {
-        if (!channel->options.durable_optional || !c->durable || !may_be_transient(c) ||
-            channel->close_code != CEL_ECONFLICT ||
-            !strstr(channel->close_text, "inequivalent arg 'durable'"))
-                return false;
-        c->durable = c->exchange_durable = false;
-        cel_warn(NULL, "TRANSPORT-NOT-DURABLE",
-                 "%s: queue \"%s\" or its exchange exists and is not durable: a restart of the broker loses "
-                 "what is "
-                 "queued",
-                 channel->amqp->name, c->queue);
-        return true;
-}
-
-/* Brokers before RabbitMQ 4 have no delivery limit of their own, so that a queue which does without one is as good. */
-static bool is_harmless(const cel__amqp_channel *channel)
-{
-        return strstr(channel->close_text, "inequivalent arg 'x-delivery-limit'") &&
-               strstr(channel->close_text, "current is none") && atoi(channel->amqp->version) < 4;
-}
-
-/* What is there with other settings is looked for only, by who takes it as it is. A queue that has the name of its key is that of
- * all who send with it, and so their exchange will be as durable as it is. */
-static bool takes_as_it_is(cel__amqp_channel *channel, chore *c, amqp_method_number_t over)
-{
-        bool is_exchange = over == AMQP_EXCHANGE_DECLARE_METHOD;
-        bool *found = is_exchange ? &c->exchange_found : &c->queue_found;
+        bool is_exchange = channel->asked == AMQP_EXCHANGE_DECLARE_METHOD;
         const char *what = is_exchange ? "exchange" : "queue", *name = is_exchange ? c->exchange : c->queue;
+        const char *reason = channel->close_text;
+        bool over_durable = strstr(reason, OTHER_DURABILITY), durable = chore_has(c, QUEUE_DURABLE);
+        /* Brokers before RabbitMQ 4 have no delivery limit of their own, so that a queue which does without one is as good. */
+        bool harmless = strstr(reason, "inequivalent arg 'x-delivery-limit'") &&
+                        strstr(reason, "current is none") && atoi(channel->amqp->version) < 4;
 
-        if (!c->as_it_is || *found || c->spared || channel->close_code != CEL_ECONFLICT)
-                return false;
-        bool durable = strstr(channel->close_text, "inequivalent arg 'durable'");
-        *found = true;
-        if (!is_exchange && durable && strcmp(c->queue, c->binding_key) == 0)
-                c->exchange_durable = !c->durable;
-        if (durable && c->durable)
+        /* A queue that has the name of its key is that of all who send with it, and so their exchange will be as durable as it is. */
+        if (!is_exchange && over_durable && strcmp(c->queue, c->binding_key) == 0)
+                c->traits = durable ? c->traits & ~EXCHANGE_DURABLE : c->traits | EXCHANGE_DURABLE;
+        if (over_durable && durable)
                 cel_warn(NULL, "TRANSPORT-NOT-DURABLE",
                          "%s: %s \"%s\" is not durable: a restart of the broker loses what is queued",
                          channel->amqp->name, what, name);
-        else if (!is_harmless(channel))
+        else if (!harmless)
                 cel_warn(NULL, "TRANSPORT-AS-IT-IS",
                          "%s: %s \"%s\" has other settings than were asked for, and is used as it is: %s",
-                         channel->amqp->name, what, name, channel->close_text);
-        return true;
+                         channel->amqp->name, what, name, reason);
 }
 
-/* What was found once is gone: it is declared again, and what else was found is still looked for only. Unless it never was there, and the
- * broker refuses the settings themselves: it says so once more then, and that is the end of this try. */
-static bool declares_anew(const cel__amqp_channel *channel, chore *c, amqp_method_number_t over)
+static void note_transient_refused(cel__amqp_channel *channel, chore *c)
 {
-        bool *found = over == AMQP_EXCHANGE_DECLARE_METHOD ? &c->exchange_found : &c->queue_found;
-
-        if (channel->close_code != CEL_ENOTFOUND || !*found)
-                return false;
-        *found = false;
-        c->spared = true;
-        return true;
+        (void)c;
+        channel->amqp->refuses_transient = true;
 }
 
-/* Some brokers let nobody look at a queue who may not declare it: whether it is there, its consumer finds out. */
-static bool may_not_look(const cel__amqp_channel *channel, chore *c, amqp_method_number_t over)
-{
-        if (channel->close_code != CEL_EACCESS || over != AMQP_QUEUE_DECLARE_METHOD || c->once ||
-            c->queue_unseen || !(c->passive || c->awaited || c->queue_found))
-                return false;
-        c->queue_unseen = true;
-        return true;
-}
+enum {
+        ON_ANY = 0,
+        ON_EXCHANGE = AMQP_EXCHANGE_DECLARE_METHOD,
+        ON_QUEUE = AMQP_QUEUE_DECLARE_METHOD,
+        ON_BINDING = AMQP_QUEUE_BIND_METHOD,
+};
 
-/* The broker takes no transient queues, which this one need not be. */
-static bool becomes_durable(cel__amqp_channel *channel, chore *c, amqp_method_number_t over)
-{
-        if (channel->close_code != CEL_ENACK || over != AMQP_QUEUE_DECLARE_METHOD || !c->as_it_is ||
-            c->durable || c->made_durable)
-                return false;
-        c->made_durable = channel->amqp->refuses_transient = true;
-        return true;
-}
-
-/* Can it be done in another way than the one that the broker has refused? */
-static bool gives_way(cel__amqp_channel *channel, chore *c)
-{
-        amqp_method_number_t over = channel->close_method ? channel->close_method : channel->asked;
-
-        return c->kind == CHORE_DECLARE &&
-               (takes_as_it_is(channel, c, over) || declares_anew(channel, c, over) ||
-                may_not_look(channel, c, over) || becomes_durable(channel, c, over) ||
-                falls_back(channel, c));
-}
+/* What to try next after a refusal. The first row that fits changes the chore's traits, and the chore is done once more. If none fits, this
+ * try has failed. */
+static const struct way_out {
+        amqp_method_number_t request;
+        int code;
+        int with;    /* the chore has one of these traits; 0: it needs none */
+        int without; /* and none of these */
+        int gets, loses;
+        void (*then)(cel__amqp_channel *channel, chore *c);
+        const char *words; /* stand in the broker's reason; NULL: any do */
+} ways_out[] = {
+        /* What is there with other settings is only looked for, by who takes it as it is. */
+        {ON_EXCHANGE, CEL_ECONFLICT, AS_IT_IS, EXCHANGE_FOUND | SPARED, .gets = EXCHANGE_FOUND,
+         .then = take_as_it_is},
+        {ON_QUEUE, CEL_ECONFLICT, AS_IT_IS, QUEUE_FOUND | SPARED, .gets = QUEUE_FOUND, .then = take_as_it_is},
+        {ON_BINDING, CEL_ECONFLICT, AS_IT_IS, QUEUE_FOUND | SPARED, .gets = QUEUE_FOUND,
+         .then = take_as_it_is},
+        /* What was found is gone, and is declared again. Or it never was there, and the broker refuses the settings themselves: then the
+         * broker says so once more, and SPARED makes that the end of this try. */
+        {ON_EXCHANGE, CEL_ENOTFOUND, EXCHANGE_FOUND, .gets = SPARED, .loses = EXCHANGE_FOUND},
+        {ON_QUEUE, CEL_ENOTFOUND, QUEUE_FOUND, .gets = SPARED, .loses = QUEUE_FOUND},
+        {ON_BINDING, CEL_ENOTFOUND, QUEUE_FOUND, .gets = SPARED, .loses = QUEUE_FOUND},
+        /* The queue was deleted after it was declared. */
+        {ON_ANY, CEL_ENOTFOUND, .without = ONLY_ONCE | QUEUE_AWAITED | SPARED, .gets = SPARED},
+        /* Some brokers let nobody look at a queue who may not declare it. */
+        {ON_QUEUE, CEL_EACCESS, QUEUE_PASSIVE | QUEUE_AWAITED | QUEUE_FOUND, ONLY_ONCE | QUEUE_UNSEEN,
+         .gets = QUEUE_UNSEEN},
+        /* The broker takes no transient queues, which this one need not be. */
+        {ON_QUEUE, CEL_ENACK, AS_IT_IS, QUEUE_DURABLE | MADE_DURABLE, .gets = MADE_DURABLE,
+         .then = note_transient_refused},
+        /* Queue or exchange exist and are not durable. Who may do without declares them so. */
+        {ON_ANY, CEL_ECONFLICT, DURABLE_OPTIONAL,
+         .loses = DURABLE_OPTIONAL | QUEUE_DURABLE | EXCHANGE_DURABLE, .then = warn_not_durable,
+         .words = OTHER_DURABILITY},
+};
 
 /* The broker has closed the channel while it did `c`: is that the end of this try? If not, it is done once more. */
 static bool is_to_blame(cel__amqp_channel *channel, chore *c)
 {
         if (channel->close_method != 0 && channel->close_method != channel->asked)
                 return false; /* an acknowledgement, say, was at fault */
-        if (gives_way(channel, c))
-                return false;
-        bool gone = channel->close_code == CEL_ENOTFOUND && !c->once && !c->awaited;
-        /* It may be no fault of ours; or the queue was deleted after it was declared. */
-        if (!c->spared && (channel->close_method == 0 || gone)) {
-                c->spared = true;
+        for (size_t i = 0; i < sizeof(ways_out) / sizeof(ways_out[0]); i++) {
+                const struct way_out *way = &ways_out[i];
+
+                if ((way->request != ON_ANY && way->request != channel->asked) ||
+                    way->code != channel->close_code || (way->with && !chore_has(c, way->with)) ||
+                    chore_has(c, way->without) || !strstr(channel->close_text, or_empty(way->words)))
+                        continue;
+                c->traits = (c->traits | way->gets) & ~way->loses;
+                if (way->then)
+                        way->then(channel, c);
                 return false;
         }
-        return true;
+        if (channel->close_method != 0 || chore_has(c, SPARED))
+                return true;
+        c->traits |= SPARED; /* the broker names no request: it may be no fault of ours */
+        return false;
 }
 
-static int undo_chore(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
+/* A number that this chore has in common with those that a broker would refuse like it. Never 0. */
+static int look_of(const chore *c)
 {
-        bool consumes = c->kind == CHORE_CONSUME && c->done_in == channel->incarnation;
-        int r = consumes ? requests_stop_consuming(ctx, channel, c) : 0;
+        int look = c->traits & (QUEUE_DURABLE | QUEUE_PASSIVE | AUTO_DELETE | FANOUT);
 
-        if (r >= 0)
-                chore_end(channel, c, 0);
-        return r;
-}
-
-static int request(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
-{
-        switch (c->kind) {
-        case CHORE_DECLARE:
-                return requests_declare(ctx, channel, c);
-        case CHORE_BIND:
-                return requests_bind(ctx, channel, c);
-        case CHORE_CONSUME:
-                return requests_consume(ctx, channel, c);
-        }
-        return CEL_EINVAL;
+        if (chore_has(c, MADE_DURABLE))
+                look |= QUEUE_DURABLE;
+        return look << 2 | (c->kind == CHORE_CONSUME ? 2 : 1);
 }
 
 /* The broker has refused it on `where`, which may be a channel of another connection. */
-static void on_refused(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, cel__amqp_channel *where)
+static void chore_refused(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, cel__amqp_channel *where)
 {
         if (where->suspected) {
                 c->alone = true;
                 if (where->close_code < 0)
-                        channel->amqp->refused_look = blame_look(c);
+                        channel->amqp->refused_look = look_of(c);
         }
         if (where->close_code == 0 || !is_to_blame(where, c))
                 return;
-        c->refused_over = where->close_method ? where->close_method : where->asked;
+        c->refused_over = where->asked;
         chore_failed(ctx, channel, c, where->close_code, where->close_text);
 }
 
@@ -233,24 +211,24 @@ static bool passes_trial(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
         bool has_tag = *c->tag;
         int r = blame_begin_trial(ctx, channel->amqp, &where);
 
-        if (r >= 0) {
-                where->options.durable_optional = channel->options.durable_optional;
-                r = request(ctx, where, c);
-        }
+        if (r >= 0)
+                r = requests_make(ctx, where, c, false);
         if (!has_tag) /* it was one of the other connection's */
                 c->tag[0] = '\0';
         if (r >= 0) {
                 c->alone = false;
-                if (channel->amqp->refused_look == blame_look(c))
+                if (channel->amqp->refused_look == look_of(c))
                         channel->amqp->refused_look = 0;
         } else if (where && where->close_code < 0) {
-                on_refused(ctx, channel, c, where);
+                chore_refused(ctx, channel, c, where);
         } else {
-                postpone(ctx, c);
+                postpone_chore(ctx, c);
         }
         blame_end_trial(ctx, where);
         return r >= 0;
 }
+
+/* --- Doing them -------------------------------------------------------------------------------- */
 
 /* What was declared outlives its channel. Where something is consumed, it is declared again nevertheless: the channel may have been
  * closed because the queue is gone. */
@@ -281,7 +259,7 @@ void channel_schedule_chores(cel__amqp_channel *channel)
 }
 
 /* Does the channel deliver? Then what is unsettled on it would go back, if the broker closed it. */
-static bool delivers(const cel__amqp_channel *channel)
+static bool channel_delivers(const cel__amqp_channel *channel)
 {
         cel__list_for_each (node, &channel->chores) {
                 const chore *c = cel__container(node, chore, node);
@@ -294,7 +272,7 @@ static bool delivers(const cel__amqp_channel *channel)
 
 static void chore_done(const cel__amqp_channel *channel, chore *c)
 {
-        bool survived = c->queue_found;
+        bool survived = chore_has(c, QUEUE_FOUND);
 
         if (c->awaited_since.ns != 0)
                 cel_info(NULL, "TRANSPORT-QUEUE-FOUND", "%s: queue \"%s\" is there now", channel->amqp->name,
@@ -305,9 +283,9 @@ static void chore_done(const cel__amqp_channel *channel, chore *c)
         c->awaited_since = (cel_time){0};
         c->error_text[0] = '\0';
         c->retry_ms = 0;
-        c->spared = false;
-        if (c->looks_first) {
-                c->queue_found = true;
+        c->traits &= ~SPARED;
+        if (chore_has(c, EXCHANGE_AWAITED)) {
+                c->traits |= QUEUE_FOUND;
                 if (channel->options.on_declared)
                         channel->options.on_declared(channel->options.arg, c->queue, survived);
         }
@@ -317,9 +295,10 @@ static void chore_done(const cel__amqp_channel *channel, chore *c)
 
 static int do_chore(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
 {
-        c->made_durable |= channel->amqp->refuses_transient && c->as_it_is && !c->durable;
-        bool alone = c->alone || channel->amqp->refused_look == blame_look(c) ||
-                     (c->retry_ms > 0 && delivers(channel));
+        if (channel->amqp->refuses_transient && chore_has(c, AS_IT_IS) && !chore_has(c, QUEUE_DURABLE))
+                c->traits |= MADE_DURABLE;
+        bool alone = c->alone || channel->amqp->refused_look == look_of(c) ||
+                     (c->retry_ms > 0 && channel_delivers(channel));
 
         if (alone && !passes_trial(ctx, channel, c))
                 return 0;
@@ -327,7 +306,7 @@ static int do_chore(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
                 return 0;
         /* Said before it is asked for: the broker may take a consumer back before this task runs again. */
         c->done_in = channel->incarnation;
-        int r = request(ctx, channel, c);
+        int r = requests_make(ctx, channel, c, false);
 
         if (r >= 0) {
                 chore_done(channel, c);
@@ -338,16 +317,17 @@ static int do_chore(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
                 chore_failed(ctx, channel, c, r,
                              "a name is longer than AMQP's 255 bytes, or its arguments are too many");
         else
-                on_refused(ctx, channel, c, channel);
+                chore_refused(ctx, channel, c, channel);
         return r == CEL_EINVAL ? 0 : r;
 }
 
-/* Do or undo it. It may be ended by others while this task waits, so it is held on to. */
-static int work_on(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
+static int undo_chore(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
 {
-        c->refs++;
-        int r = c->wanted ? do_chore(ctx, channel, c) : undo_chore(ctx, channel, c);
-        chore_unref(c);
+        bool consumes = c->kind == CHORE_CONSUME && c->done_in == channel->incarnation;
+        int r = consumes ? requests_stop_consuming(ctx, channel, c) : 0;
+
+        if (r >= 0)
+                chore_end(c, 0);
         return r;
 }
 
@@ -388,8 +368,12 @@ int channel_do_chore(cel_ctx *ctx, cel__amqp_channel *channel, bool *ret_retry)
         bool retry = false;
         chore *c = next_chore(ctx, channel, &retry);
 
-        if (c)
-                return work_on(ctx, channel, c);
+        if (c) {
+                c->refs++; /* others may end it while this task waits */
+                int r = c->wanted ? do_chore(ctx, channel, c) : undo_chore(ctx, channel, c);
+                chore_unref(c);
+                return r;
+        }
         channel_tell_quiet(channel);
         *ret_retry |= retry;
         return retry ? CHANNEL_IS_WAITING : CHANNEL_IS_SETTLED;
@@ -407,16 +391,10 @@ void channel_fail_chores(cel_ctx *ctx, cel__amqp_channel *channel, int code, con
         }
 }
 
-static void redo(chore *c)
-{
-        c->done_in = 0;
-        chore_schedule(c);
-}
-
 void chore_do_again(chore *c)
 {
         c->retry_ms = RETRY_MS_MIN;
-        redo(c);
+        chore_redo(c);
 }
 
 const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag)
@@ -427,9 +405,9 @@ const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag)
                 return NULL;
         channel_forget_place(channel);
         channel->amqp->upset_at = cel_clock_now(cel__runtime_clock(channel->amqp->runtime));
-        redo(consumer);
+        chore_redo(consumer);
         while ((c = chore_about(channel, consumer->queue, c)))
                 if (c->kind == CHORE_DECLARE)
-                        redo(c);
+                        chore_redo(c);
         return consumer->queue;
 }

@@ -71,6 +71,28 @@ typedef struct expectation {
 
 typedef enum chore_kind { CHORE_DECLARE, CHORE_BIND, CHORE_CONSUME } chore_kind;
 
+/* How a chore is done. The table `ways_out` in chores.c says how a refusal changes that. */
+enum {
+        /* As in cel_queue. */
+        QUEUE_DURABLE = 1 << 0,
+        QUEUE_PASSIVE = 1 << 1, /* CHORE_BIND: unbind */
+        QUEUE_AWAITED = 1 << 2,
+        EXCHANGE_PASSIVE = 1 << 3,
+        EXCHANGE_AWAITED = 1 << 4, /* on_declared() is told whether the queue has survived a reconnect */
+        AUTO_DELETE = 1 << 5,
+        FANOUT = 1 << 6,
+        AS_IT_IS = 1 << 7,
+        ONLY_ONCE = 1 << 8,          /* the chore ends with whoever asked for it */
+        TRAITS_ASKED = (1 << 9) - 1, /* all of the above */
+        EXCHANGE_DURABLE = 1 << 9,   /* as the queue, or as it turned out that its senders have it */
+        DURABLE_OPTIONAL = 1 << 10,  /* the queue is durable, and may do without */
+        MADE_DURABLE = 1 << 11,      /* the broker refuses transient queues */
+        QUEUE_FOUND = 1 << 12,    /* the queue is there, maybe with other settings: it is only looked for */
+        EXCHANGE_FOUND = 1 << 13, /* the same for the exchange */
+        QUEUE_UNSEEN = 1 << 14,   /* we may not look whether the queue is there: its consumer finds out */
+        SPARED = 1 << 15,         /* this try was begun once more instead of failing */
+};
+
 /* A thing to be done with the broker, once in each incarnation of its channel. The channel's list and
  * whoever waits for the outcome each hold a reference. */
 typedef struct chore {
@@ -80,16 +102,8 @@ typedef struct chore {
         cel__list by_queue;         /* in amqp->by_queue */
         unsigned refs;              /* on the loop only */
         chore_kind kind;
-        bool wanted; /* false: undo and forget */
-        bool once;   /* it ends with whoever asked for it */
-        bool durable, auto_delete, fanout, passive, exchange_passive, as_it_is, awaited;
-        bool looks_first; /* it is to be known whether the queue has survived a reconnect: see on_declared */
-        /* The queue, or the exchange, is there, maybe with other settings: it is only looked for. Until it is gone. */
-        bool queue_found, exchange_found;
-        bool only_looked_for;   /* the queue: at the moment, by upkeep() */
-        bool queue_unseen;      /* we may not look whether the queue is there: its consumer finds out */
-        bool made_durable;      /* the broker refuses transient queues */
-        bool exchange_durable;  /* as the queue, or as it turned out that its senders have it */
+        bool wanted;            /* false: undo and forget */
+        int traits;             /* QUEUE_DURABLE, … */
         cel_time awaited_since; /* the queue's owner is waited for; 0: no */
         unsigned expires_ms;
         char *queue;            /* owned; "": no queue, only the exchange */
@@ -98,7 +112,6 @@ typedef struct chore {
         cel_headers *arguments; /* owned; of the queue, or of the consumer */
         char tag[16];           /* CHORE_CONSUME: the consumer's */
         cel_queue_state state;  /* CHORE_DECLARE: of the queue, when it was done last */
-        bool spared;            /* it was done once more instead of failing */
         bool alone; /* the broker may close the whole connection over it: it is tried on another one first */
         unsigned checked_in; /* the last round of upkeep() */
         unsigned done_in;  /* in this incarnation of the channel; 0: it is to be done. See chore_is_done() */
@@ -108,6 +121,12 @@ typedef struct chore {
         amqp_method_number_t refused_over; /* what the broker refused; 0: it failed for another reason */
         char error_text[ERROR_TEXT_BYTES];
 } chore;
+
+/* Has the chore one of these traits? */
+static inline bool chore_has(const chore *c, int traits)
+{
+        return c->traits & traits;
+}
 
 /* A publish without an answer. It is on the stack of its caller; once he has left, the channel owns another one. */
 typedef struct confirm {
@@ -216,7 +235,7 @@ struct cel__amqp {
         unsigned channels_n, free_n;                   /* `free_n` of them are free */
         cel__list restless;                            /* channels that the supervisor has to look at */
         cel__list by_queue[CHORE_BUCKETS]; /* a hash table of the chores of all channels: see chore_about() */
-        unsigned refused_look;             /* of a chore that the broker closed a connection over; 0: none */
+        int refused_look;                  /* of a chore that the broker closed a connection over; 0: none */
         unsigned checks;                   /* rounds of upkeep() */
         bool doubts;                       /* there may be a channel that is doubted */
         cel_time kept_at;                  /* when all was there: it was connected then, or looked after */
@@ -261,6 +280,11 @@ struct cel__amqp {
         cel__ward ward;
         bool warded;
 };
+
+static inline const char *or_empty(const char *text)
+{
+        return text ? text : "";
+}
 
 /* --- connection.c ----------------------------------------------------------------------------- */
 
@@ -400,8 +424,11 @@ chore *chore_with_tag(const cel__amqp_channel *channel, amqp_bytes_t tag);
 /* Have the chore done, done again, or undone. */
 void chore_schedule(chore *c);
 
+/* Have the chore done again, although it is done. */
+void chore_redo(chore *c);
+
 /* End the chore: take it out of the list, and tell whoever waits for it. */
-void chore_end(cel__amqp_channel *channel, chore *c, int status);
+void chore_end(chore *c, int status);
 
 /* No unwanted consumer is left: whoever waits for that is told. */
 void channel_tell_quiet(cel__amqp_channel *channel);
@@ -439,9 +466,10 @@ bool chore_is_done(const cel__amqp_channel *channel, const chore *c);
 const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag);
 
 /* --- requests.c ------------------------------------------------------------------------------- */
-int requests_declare(cel_ctx *ctx, cel__amqp_channel *channel, chore *c);
-int requests_bind(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c);
-int requests_consume(cel_ctx *ctx, cel__amqp_channel *channel, chore *c);
+
+/* Ask the broker for all that the chore is made of. With `only_looks`, a queue is looked for and not declared.
+ * Errors: as channel_request(); CEL_EINVAL: nothing was sent. */
+int requests_make(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, bool only_looks);
 int requests_stop_consuming(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c);
 
 /* --- blame.c ---------------------------------------------------------------------------------- */
@@ -449,9 +477,6 @@ int requests_stop_consuming(cel_ctx *ctx, cel__amqp_channel *channel, const chor
 /* The broker closes the connection, with this code and reason: find out over whose request or message. Returns whether it was
  * over one. On the hub, before the connection is lost. */
 bool blame_connection_close(cel__amqp *amqp, const amqp_connection_close_t *close);
-
-/* A number that this chore has in common with those that a broker would refuse like it. Never 0. */
-unsigned blame_look(const chore *c);
 
 /* Open a channel on a connection of its own, to try there what the broker may close the connection over. Free both with
  * blame_end_trial(), which takes NULL.

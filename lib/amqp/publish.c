@@ -107,11 +107,6 @@ void publish_on_ack_locked(cel__amqp_channel *channel, uint64_t tag, bool multip
                 conn_wake_publishers_locked(channel->amqp);
 }
 
-static const char *or_empty(const char *text)
-{
-        return text ? text : "";
-}
-
 static bool same_message(const cel_message *a, const cel_message *b)
 {
         return a->body_bytes == b->body_bytes && strcmp(or_empty(a->exchange), or_empty(b->exchange)) == 0 &&

@@ -10,20 +10,15 @@ static const char STREAM_OFFSET[] = "x-stream-offset";
 
 enum { UNUSED_MS_MAX = 60000 };
 
-/* Is the exchange to be there, so that it is only looked for? */
-static bool is_exchange_there(const chore *c)
-{
-        return c->exchange_passive || c->exchange_found;
-}
-
 static int declare_exchange(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c)
 {
-        amqp_exchange_declare_t exchange = {.exchange = amqp_cstring_bytes(c->exchange),
-                                            .type = amqp_cstring_bytes(c->fanout ? "fanout" : "topic"),
-                                            .passive = is_exchange_there(c),
-                                            .durable = c->exchange_durable || c->made_durable,
-                                            .auto_delete = c->auto_delete || c->fanout,
-                                            .nowait = channel->unanswered};
+        amqp_exchange_declare_t exchange = {
+                .exchange = amqp_cstring_bytes(c->exchange),
+                .type = amqp_cstring_bytes(chore_has(c, FANOUT) ? "fanout" : "topic"),
+                .passive = chore_has(c, EXCHANGE_PASSIVE | EXCHANGE_FOUND),
+                .durable = chore_has(c, EXCHANGE_DURABLE | MADE_DURABLE),
+                .auto_delete = chore_has(c, AUTO_DELETE | FANOUT),
+                .nowait = channel->unanswered};
 
         return channel_request(ctx, channel, AMQP_EXCHANGE_DECLARE_METHOD, &exchange,
                                AMQP_EXCHANGE_DECLARE_OK_METHOD);
@@ -34,9 +29,9 @@ static int declare_exchange(cel_ctx *ctx, cel__amqp_channel *channel, const chor
  * is away for as long as its node is; so in a cluster, which a URL with several hosts means, that is a quorum queue, too. */
 static const char *durable_type(const chore *c, const cel__url *url)
 {
-        bool serves_one = c->fanout || !c->exchange;
+        bool serves_one = chore_has(c, FANOUT) || !c->exchange;
 
-        return c->auto_delete || (serves_one && url->hosts_n == 1) ? "classic" : "quorum";
+        return chore_has(c, AUTO_DELETE) || (serves_one && url->hosts_n == 1) ? "classic" : "quorum";
 }
 
 /* RabbitMQ deletes no quorum queue with its last consumer, and refuses one that asks for that. So it expires soon after. */
@@ -44,12 +39,12 @@ static bool expires_instead(const chore *c)
 {
         cel_auto_free char *type = NULL;
 
-        return c->auto_delete && cel_headers_get_str(c->arguments, "x-queue-type", &type) >= 0 &&
+        return chore_has(c, AUTO_DELETE) && cel_headers_get_str(c->arguments, "x-queue-type", &type) >= 0 &&
                strcmp(type, "quorum") == 0;
 }
 
 /* The arguments that it was given, then its expiry, as oslo.messaging has them. */
-static int arguments_of(const chore *c, const cel__url *url, amqp_pool_t *pool, amqp_table_t *ret_table)
+static int queue_arguments(const chore *c, const cel__url *url, amqp_pool_t *pool, amqp_table_t *ret_table)
 {
         cel_auto_free char *type = NULL;
         amqp_table_t given;
@@ -65,7 +60,8 @@ static int arguments_of(const chore *c, const cel__url *url, amqp_pool_t *pool, 
         *ret_table = (amqp_table_t){.num_entries = given.num_entries, .entries = entries};
         for (int i = 0; i < given.num_entries; i++)
                 entries[i] = given.entries[i];
-        if (c->made_durable && cel_headers_get_str(c->arguments, "x-queue-type", &type) == CEL_ENOTFOUND)
+        if (chore_has(c, MADE_DURABLE) &&
+            cel_headers_get_str(c->arguments, "x-queue-type", &type) == CEL_ENOTFOUND)
                 entries[ret_table->num_entries++] = (amqp_table_entry_t){
                         .key = amqp_cstring_bytes("x-queue-type"),
                         .value = {.kind = AMQP_FIELD_KIND_UTF8,
@@ -78,7 +74,7 @@ static int arguments_of(const chore *c, const cel__url *url, amqp_pool_t *pool, 
 }
 
 /* On the hub. */
-static void on_declared(void *arg, const void *method)
+static void note_queue_state(void *arg, const void *method)
 {
         const amqp_queue_declare_ok_t *ok = method;
         chore *c = arg;
@@ -86,20 +82,20 @@ static void on_declared(void *arg, const void *method)
         c->state = (cel_queue_state){.messages = ok->message_count, .consumers = ok->consumer_count};
 }
 
-static int declare_queue(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
+static int declare_queue(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, bool only_looks)
 {
         amqp_queue_declare_t queue = {.queue = amqp_cstring_bytes(c->queue),
-                                      .passive = c->passive || c->awaited || c->queue_found ||
-                                                 c->only_looked_for,
-                                      .durable = c->durable || c->made_durable,
-                                      .auto_delete = c->auto_delete && !expires_instead(c),
+                                      .passive = only_looks ||
+                                                 chore_has(c, QUEUE_PASSIVE | QUEUE_AWAITED | QUEUE_FOUND),
+                                      .durable = chore_has(c, QUEUE_DURABLE | MADE_DURABLE),
+                                      .auto_delete = chore_has(c, AUTO_DELETE) && !expires_instead(c),
                                       .nowait = channel->unanswered};
         amqp_pool_t pool;
 
         init_amqp_pool(&pool, 4096);
-        int r = arguments_of(c, channel->amqp->url, &pool, &queue.arguments);
+        int r = queue_arguments(c, channel->amqp->url, &pool, &queue.arguments);
         if (!channel->unanswered)
-                channel->expected = (expectation){.on_method = on_declared, .arg = c};
+                channel->expected = (expectation){.on_method = note_queue_state, .arg = c};
         if (r >= 0)
                 r = channel_request(ctx, channel, AMQP_QUEUE_DECLARE_METHOD, &queue,
                                     AMQP_QUEUE_DECLARE_OK_METHOD);
@@ -107,7 +103,7 @@ static int declare_queue(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
         return r;
 }
 
-int requests_bind(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c)
+static int bind_queue(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c)
 {
         amqp_queue_bind_t bind = {.queue = amqp_cstring_bytes(c->queue),
                                   .exchange = amqp_cstring_bytes(c->exchange),
@@ -116,46 +112,30 @@ int requests_bind(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c)
         amqp_queue_unbind_t unbind = {
                 .queue = bind.queue, .exchange = bind.exchange, .routing_key = bind.routing_key};
 
-        return c->passive ? channel_request(ctx, channel, AMQP_QUEUE_UNBIND_METHOD, &unbind,
-                                            AMQP_QUEUE_UNBIND_OK_METHOD)
-                          : channel_request(ctx, channel, AMQP_QUEUE_BIND_METHOD, &bind,
-                                            AMQP_QUEUE_BIND_OK_METHOD);
+        return chore_has(c, QUEUE_PASSIVE) ? channel_request(ctx, channel, AMQP_QUEUE_UNBIND_METHOD, &unbind,
+                                                             AMQP_QUEUE_UNBIND_OK_METHOD)
+                                           : channel_request(ctx, channel, AMQP_QUEUE_BIND_METHOD, &bind,
+                                                             AMQP_QUEUE_BIND_OK_METHOD);
 }
 
 /* The queue before its exchange: the broker refuses queues for more reasons, and an exchange that is left behind may keep its
  * owner from starting. An exchange that has to be there is looked for first. */
-int requests_declare(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
+static int declare_and_bind(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, bool only_looks)
 {
-        bool looks_first = is_exchange_there(c);
+        bool looks_first = chore_has(c, EXCHANGE_PASSIVE | EXCHANGE_FOUND);
         int r = c->exchange && looks_first ? declare_exchange(ctx, channel, c) : 0;
 
-        if (r >= 0 && *c->queue && !c->queue_unseen)
-                r = declare_queue(ctx, channel, c);
+        if (r >= 0 && *c->queue && !chore_has(c, QUEUE_UNSEEN))
+                r = declare_queue(ctx, channel, c, only_looks);
         if (r >= 0 && c->exchange && !looks_first)
                 r = declare_exchange(ctx, channel, c);
         if (r >= 0 && *c->queue && c->exchange)
-                r = requests_bind(ctx, channel, c);
+                r = bind_queue(ctx, channel, c);
         return r;
 }
 
 /* A stream's consumer goes on where it was. */
-static int consumer_arguments(cel__amqp_channel *channel, const chore *c, cel_headers **ret_arguments)
-{
-        pthread_mutex_lock(&channel->amqp->mutex);
-        bool known = channel->arrivals.place_known;
-        int64_t next = channel->arrivals.place;
-        pthread_mutex_unlock(&channel->amqp->mutex);
-
-        cel_auto(cel_headers) *arguments = NULL;
-        int r = cel_headers_copy(c->arguments, &arguments);
-        if (r >= 0 && channel->reads_stream && known)
-                r = cel_headers_set_int(arguments, STREAM_OFFSET, next);
-        if (r >= 0)
-                *ret_arguments = CEL_TAKE(arguments);
-        return r;
-}
-
-int requests_consume(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
+static int start_consuming(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
 {
         cel_auto(cel_headers) *arguments = NULL;
         int64_t offset;
@@ -167,7 +147,11 @@ int requests_consume(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
                                         .consumer_tag = amqp_cstring_bytes(c->tag)};
         channel->reads_stream = cel_headers_get_int(c->arguments, STREAM_OFFSET, &offset) != CEL_ENOTFOUND;
         init_amqp_pool(&pool, 1024);
-        int r = consumer_arguments(channel, c, &arguments);
+        int r = cel_headers_copy(c->arguments, &arguments);
+        pthread_mutex_lock(&channel->amqp->mutex);
+        if (r >= 0 && channel->reads_stream && channel->arrivals.place_known)
+                r = cel_headers_set_int(arguments, STREAM_OFFSET, channel->arrivals.place);
+        pthread_mutex_unlock(&channel->amqp->mutex);
         if (r >= 0)
                 r = cel__table_from_headers(arguments, &pool, &consume.arguments);
         if (r >= 0)
@@ -175,6 +159,13 @@ int requests_consume(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
                                     AMQP_BASIC_CONSUME_OK_METHOD);
         empty_amqp_pool(&pool);
         return r;
+}
+
+int requests_make(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, bool only_looks)
+{
+        if (c->kind == CHORE_DECLARE)
+                return declare_and_bind(ctx, channel, c, only_looks);
+        return c->kind == CHORE_BIND ? bind_queue(ctx, channel, c) : start_consuming(ctx, channel, c);
 }
 
 int requests_stop_consuming(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c)

@@ -53,13 +53,13 @@ static chore *consumer_of(const cel__amqp_channel *channel, const char *queue)
 
 static bool is_to_be_checked(const cel__amqp_channel *channel, const chore *c, reach what)
 {
-        if (c->kind != CHORE_DECLARE || c->once || c->checked_in == channel->amqp->checks ||
+        if (c->kind != CHORE_DECLARE || chore_has(c, ONLY_ONCE) || c->checked_in == channel->amqp->checks ||
             !chore_is_done(channel, c))
                 return false;
         if (consumer_of(channel, c->queue))
-                return channel->doubted || (!c->durable && what >= REACH_TRANSIENT) ||
+                return channel->doubted || (!chore_has(c, QUEUE_DURABLE) && what >= REACH_TRANSIENT) ||
                        (c->exchange && what == REACH_ALL);
-        return !c->exchange && !c->passive && what == REACH_ALL;
+        return !c->exchange && !chore_has(c, QUEUE_PASSIVE) && what == REACH_ALL;
 }
 
 /* The next chore that has not been checked in this round. `*channel` is its channel; NULL before the first. */
@@ -80,14 +80,14 @@ static chore *next_unchecked(cel__amqp *amqp, reach what, cel__amqp_channel **ch
 /* Is this a queue that brokers lose? Only transient ones are, and then others may have declared it again. */
 static bool may_be_lost(const chore *c)
 {
-        return !c->durable && !c->made_durable && !c->passive && !c->awaited && !c->queue_found;
+        return !chore_has(c, QUEUE_DURABLE | MADE_DURABLE | QUEUE_PASSIVE | QUEUE_AWAITED | QUEUE_FOUND);
 }
 
 /* Is the queue there, but does not know its consumer? A durable one may seem so while nobody leads it. That counts only where somebody waits in
  * vain for a delivery, because a broker may forget the consumer of any queue. Streams never know theirs, and some queues may not be looked at. */
 static bool is_deserted(const cel__amqp_channel *channel, const chore *c)
 {
-        return c->state.consumers == 0 && !channel->reads_stream && !c->queue_unseen &&
+        return c->state.consumers == 0 && !channel->reads_stream && !chore_has(c, QUEUE_UNSEEN) &&
                (may_be_lost(c) || channel->doubted);
 }
 
@@ -104,11 +104,9 @@ static void begin_anew(cel__amqp_channel *channel, chore *c, const chore *consum
         channel_attention(channel);
 }
 
-static int look(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *channel, chore *c)
+static int check_alone(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *channel, chore *c)
 {
-        c->only_looked_for = consumer_of(channel, c->queue);
-        int r = requests_declare(ctx, own, c);
-        c->only_looked_for = false;
+        int r = requests_make(ctx, own, c, consumer_of(channel, c->queue) != NULL);
 
         bool refused = r == CEL_ECLOSED && own->close_code < 0;
         bool lost = refused ? own->close_code == CEL_ENOTFOUND && own->asked == AMQP_QUEUE_DECLARE_METHOD
@@ -123,18 +121,6 @@ static int look(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *channel
                 channel_attention(channel);
         }
         return refused ? 0 : r;
-}
-
-static int check(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *channel, chore *c)
-{
-        int r = own->open ? 0 : channel_open(ctx, own);
-
-        if (r < 0)
-                return r;
-        c->refs++; /* its caller may end it meanwhile */
-        r = look(ctx, own, channel, c);
-        chore_unref(c);
-        return r;
 }
 
 static int64_t pause_ms(unsigned n, unsigned each_ms)
@@ -165,7 +151,11 @@ static int check_each(cel_ctx *ctx, cel__amqp *amqp, cel__amqp_channel *own, rea
         amqp->checks++;
         while (r >= 0 && (c = next_unchecked(amqp, what, &channel))) {
                 c->checked_in = amqp->checks;
-                r = check(ctx, own, channel, c);
+                c->refs++; /* its caller may end it meanwhile */
+                r = own->open ? 0 : channel_open(ctx, own);
+                if (r >= 0)
+                        r = check_alone(ctx, own, channel, c);
+                chore_unref(c);
         }
         return r;
 }
@@ -179,9 +169,7 @@ static int ask_for_some(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel 
         own->unanswered = true;
         while (r >= 0 && n < AT_ONCE_MAX && (c = next_unchecked(own->amqp, REACH_ALL, channel))) {
                 c->checked_in = own->amqp->checks;
-                c->only_looked_for = consumer_of(*channel, c->queue);
-                r = requests_declare(ctx, own, c);
-                c->only_looked_for = false;
+                r = requests_make(ctx, own, c, consumer_of(*channel, c->queue) != NULL);
                 n++;
         }
         own->unanswered = false;
@@ -198,19 +186,6 @@ static int check_all(cel_ctx *ctx, cel__amqp_channel *own)
         while (r >= 0 && (r = ask_for_some(ctx, own, &channel)) > 0)
                 r = channel_request(ctx, own, AMQP_BASIC_QOS_METHOD, &nothing, AMQP_BASIC_QOS_OK_METHOD);
         return r;
-}
-
-static bool is_upset(cel_ctx *ctx, const cel__amqp *amqp)
-{
-        return cel_ctx_now(ctx).ns < cel_time_add_ms(amqp->upset_at, UPSET_MS).ns;
-}
-
-/* Is it time to look after everything? There may be more by now than when upkeep_due() was asked. */
-static bool is_time(cel_ctx *ctx, const cel__amqp *amqp)
-{
-        int64_t ms = pause_ms(atomic_load(&chores_declared_n), EACH_MS);
-
-        return cel_ctx_now(ctx).ns >= cel_time_add_ms(amqp->kept_at, ms).ns;
 }
 
 /* Check on a channel of its own what has not been checked in this round. With `alone`, each is asked for alone. */
@@ -235,10 +210,14 @@ static int check_some(cel_ctx *ctx, cel__amqp *amqp, reach what, bool alone)
 
 int upkeep(cel_ctx *ctx, cel__amqp *amqp)
 {
-        bool all = is_time(ctx, amqp), upset = is_upset(ctx, amqp);
+        cel_time now = cel_ctx_now(ctx);
+        /* There may be more to look after by now than when upkeep_due() was asked. */
+        bool all = now.ns >=
+                   cel_time_add_ms(amqp->kept_at, pause_ms(atomic_load(&chores_declared_n), EACH_MS)).ns;
+        bool upset = now.ns < cel_time_add_ms(amqp->upset_at, UPSET_MS).ns;
 
         if (all)
-                amqp->kept_at = cel_ctx_now(ctx);
+                amqp->kept_at = now;
         return all || upset ? check_some(ctx, amqp, all ? REACH_ALL : REACH_TRANSIENT, upset) : 0;
 }
 

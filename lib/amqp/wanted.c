@@ -30,42 +30,56 @@ __attribute__((noinline)) void chore_unref(chore *c)
         free(c);
 }
 
-static chore *chore_new(chore_kind kind, const cel_queue *queue)
+static int traits_of(const cel_queue *q)
 {
-        chore *c = calloc(1, sizeof(*c));
+        return q->durable * QUEUE_DURABLE | q->passive * QUEUE_PASSIVE | q->awaited * QUEUE_AWAITED |
+               q->exchange_passive * EXCHANGE_PASSIVE | q->exchange_awaited * EXCHANGE_AWAITED |
+               q->auto_delete * AUTO_DELETE | q->fanout * FANOUT | q->as_it_is * AS_IT_IS;
+}
 
-        if (!c)
-                return NULL;
-        cel__list_init(&c->node);
-        cel__list_init(&c->todo);
-        atomic_fetch_add(&chores_declared_n, kind == CHORE_DECLARE);
-        c->refs = 1;
-        c->kind = kind;
-        c->wanted = true;
-        c->durable = queue->durable;
-        c->auto_delete = queue->auto_delete;
-        c->fanout = queue->fanout;
-        c->passive = queue->passive;
-        c->exchange_passive = queue->exchange_passive;
-        c->as_it_is = queue->as_it_is;
-        c->awaited = queue->awaited;
-        c->looks_first = queue->exchange_awaited;
-        c->exchange_durable = queue->durable;
-        c->expires_ms = queue->expires_ms;
-        c->queue = strdup(queue->name ? queue->name : "");
-        c->exchange = queue->exchange ? strdup(queue->exchange) : NULL;
-        c->binding_key = strdup(queue->binding_key ? queue->binding_key : "");
-        if (cel_headers_copy(queue->arguments, &c->arguments) < 0 || !c->queue || !c->binding_key ||
-            (queue->exchange && !c->exchange) || cel_future_new(&c->outcome) < 0) {
-                chore_unref(c);
-                return NULL;
-        }
-        return c;
+/* Quorum queues and streams are durable or none. */
+static bool may_be_transient(const cel_queue *queue)
+{
+        cel_auto_free char *type = NULL;
+
+        return cel_headers_get_str(queue->arguments, "x-queue-type", &type) < 0 ||
+               strcmp(type, "classic") == 0;
 }
 
 static cel__list *bucket_of(cel__amqp *amqp, const char *queue)
 {
         return cel__table_at(amqp->by_queue, cel__hash_text(queue, 0));
+}
+
+/* Put a new chore into the channel's lists, which hold its reference. NULL: memory is out. */
+static chore *chore_add(cel__amqp_channel *channel, chore_kind kind, const cel_queue *queue, bool once)
+{
+        chore *c = malloc(sizeof(*c));
+
+        if (!c)
+                return NULL;
+        atomic_fetch_add(&chores_declared_n, kind == CHORE_DECLARE);
+        *c = (chore){.channel = channel,
+                     .refs = 1,
+                     .kind = kind,
+                     .wanted = true,
+                     .traits = traits_of(queue) | once * ONLY_ONCE | queue->durable * EXCHANGE_DURABLE,
+                     .expires_ms = queue->expires_ms,
+                     .queue = strdup(or_empty(queue->name)),
+                     .exchange = queue->exchange ? strdup(queue->exchange) : NULL,
+                     .binding_key = strdup(or_empty(queue->binding_key))};
+        if (queue->durable && channel->options.durable_optional && may_be_transient(queue))
+                c->traits |= DURABLE_OPTIONAL;
+        if (cel_headers_copy(queue->arguments, &c->arguments) < 0 || !c->queue || !c->binding_key ||
+            (queue->exchange && !c->exchange) || cel_future_new(&c->outcome) < 0) {
+                chore_unref(c);
+                return NULL;
+        }
+        cel__list_append(bucket_of(channel->amqp, c->queue), &c->by_queue);
+        cel__list_append(&channel->chores, &c->node);
+        cel__list_append(&channel->todo, &c->todo);
+        channel->chores_n++;
+        return c;
 }
 
 chore *chore_about(const cel__amqp_channel *channel, const char *queue, const chore *c)
@@ -99,17 +113,13 @@ void chore_schedule(chore *c)
                 cel__list_append(&c->channel->todo, &c->todo);
 }
 
-/* Takes the reference. */
-static void chore_begin(cel__amqp_channel *channel, chore *c)
+void chore_redo(chore *c)
 {
-        c->channel = channel;
-        cel__list_append(bucket_of(channel->amqp, c->queue), &c->by_queue);
-        cel__list_append(&channel->chores, &c->node);
-        channel->chores_n++;
+        c->done_in = 0;
         chore_schedule(c);
 }
 
-void chore_end(cel__amqp_channel *channel, chore *c, int status)
+void chore_end(chore *c, int status)
 {
         if (cel__list_empty(&c->node)) /* ended meanwhile */
                 return;
@@ -117,7 +127,7 @@ void chore_end(cel__amqp_channel *channel, chore *c, int status)
         cel__list_remove(&c->by_queue);
         cel__list_remove(&c->node);
         cel__list_remove(&c->todo);
-        channel->chores_n--;
+        c->channel->chores_n--;
         chore_unref(c);
 }
 
@@ -134,23 +144,14 @@ void channel_tell_quiet(cel__amqp_channel *channel)
         channel->quiet = cel_future_unref(channel->quiet);
 }
 
-static chore *first_unwanted(cel__amqp_channel *channel)
+void channel_end_unwanted(cel__amqp_channel *channel)
 {
         cel__list_for_each (node, &channel->chores) {
                 chore *c = cel__container(node, chore, node);
 
                 if (!c->wanted)
-                        return c;
+                        chore_end(c, CEL_ECLOSED);
         }
-        return NULL;
-}
-
-void channel_end_unwanted(cel__amqp_channel *channel)
-{
-        chore *c;
-
-        while ((c = first_unwanted(channel)))
-                chore_end(channel, c, CEL_ECLOSED);
         channel_tell_quiet(channel);
 }
 
@@ -160,14 +161,9 @@ void channel_abandon_chores(cel__amqp_channel *channel)
                 chore *c = cel__container(channel->chores.next, chore, node);
 
                 snprintf(c->error_text, sizeof(c->error_text), "the transport is closed");
-                chore_end(channel, c, CEL_ECLOSED);
+                chore_end(c, CEL_ECLOSED);
         }
         channel_tell_quiet(channel);
-}
-
-static bool same_text(const char *a, const char *b)
-{
-        return strcmp(a ? a : "", b ? b : "") == 0 && !a == !b;
 }
 
 static bool same_arguments(const cel_headers *a, const cel_headers *b)
@@ -179,24 +175,17 @@ static bool same_arguments(const cel_headers *a, const cel_headers *b)
         return a_n == b_n && (a_n == 0 || memcmp(a_bytes, b_bytes, a_n) == 0);
 }
 
-static bool asks_for(const chore *c, const cel_queue *queue)
-{
-        return c->durable == queue->durable && c->auto_delete == queue->auto_delete &&
-               c->fanout == queue->fanout && c->passive == queue->passive &&
-               c->exchange_passive == queue->exchange_passive && c->as_it_is == queue->as_it_is &&
-               c->awaited == queue->awaited && c->looks_first == queue->exchange_awaited &&
-               c->expires_ms == queue->expires_ms && same_text(c->queue, queue->name ? queue->name : "") &&
-               same_text(c->exchange, queue->exchange) &&
-               same_text(c->binding_key, queue->binding_key ? queue->binding_key : "") &&
-               same_arguments(c->arguments, queue->arguments);
-}
-
-static chore *find_same(cel__amqp_channel *channel, chore_kind kind, const cel_queue *queue)
+/* The chore that stands for this wish already; NULL: none does. What is wanted only once is nobody else's. */
+static chore *find_same_chore(cel__amqp_channel *channel, chore_kind kind, const cel_queue *queue)
 {
         chore *c = NULL;
 
-        while ((c = chore_about(channel, queue->name ? queue->name : "", c)))
-                if (c->wanted && !c->once && c->kind == kind && asks_for(c, queue))
+        while ((c = chore_about(channel, or_empty(queue->name), c)))
+                if (c->wanted && c->kind == kind && (c->traits & TRAITS_ASKED) == traits_of(queue) &&
+                    c->expires_ms == queue->expires_ms && !c->exchange == !queue->exchange &&
+                    strcmp(or_empty(c->exchange), or_empty(queue->exchange)) == 0 &&
+                    strcmp(c->binding_key, or_empty(queue->binding_key)) == 0 &&
+                    same_arguments(c->arguments, queue->arguments))
                         break;
         return c;
 }
@@ -212,35 +201,9 @@ static int ask_again(chore *c)
                 return CEL_ENOMEM;
         cel_future_unref(c->outcome);
         c->outcome = outcome;
-        c->done_in = 0;
         c->retry_ms = 0;
         c->retry_at = (cel_time){0};
-        chore_schedule(c);
-        return 0;
-}
-
-/* Put it on the channel's list, or find what was asked for before; what is wanted `once` is nobody else's.
- * Owns: *ret_chore is a reference of yours. */
-static int chore_submit(cel_ctx *ctx, cel__amqp_channel *channel, chore_kind kind, const cel_queue *queue,
-                        bool once, chore **ret_chore)
-{
-        chore *c = once ? NULL : find_same(channel, kind, queue);
-
-        if (c) {
-                if (ask_again(c) < 0)
-                        return cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        } else {
-                if (channel->chores_n == CHORES_MAX)
-                        return cel_fail(ctx, CEL_EFULL, "a channel has at most %d declarations and consumers",
-                                        CHORES_MAX);
-                c = chore_new(kind, queue);
-                if (!c)
-                        return cel_fail(ctx, CEL_ENOMEM, "out of memory");
-                c->once = once;
-                chore_begin(channel, c);
-        }
-        c->refs++;
-        *ret_chore = c;
+        chore_redo(c);
         return 0;
 }
 
@@ -256,11 +219,14 @@ bool channel_awaits_queue(const cel__amqp_channel *channel, const char *queue)
 }
 
 /* Name what the broker refused of the chore, by the request that it closed the channel or the connection over. */
-static int refused(cel_ctx *ctx, const chore *c, int code)
+static int explain_chore(cel_ctx *ctx, const chore *c, int code)
 {
         cel_refusal refusal = {.queue = c->queue, .exchange = c->exchange, .reason = c->error_text};
 
         switch (c->refused_over) {
+        case 0:
+                return cel_fail(ctx, code, "%s \"%s\": %s", *c->queue ? "queue" : "exchange",
+                                *c->queue ? c->queue : c->exchange, c->error_text);
         case AMQP_EXCHANGE_DECLARE_METHOD:
                 refusal.what = CEL_REFUSED_EXCHANGE;
                 refusal.queue = NULL;
@@ -279,35 +245,11 @@ static int refused(cel_ctx *ctx, const chore *c, int code)
         return refusal_fail(ctx, code, &refusal);
 }
 
-static int not_done(cel_ctx *ctx, const chore *c, int code)
-{
-        if (c->refused_over)
-                return refused(ctx, c, code);
-        return cel_fail(ctx, code, "%s \"%s\": %s", *c->queue ? "queue" : "exchange",
-                        *c->queue ? c->queue : c->exchange, c->error_text);
-}
-
-/* Wait for the outcome of a chore that is on the list. Another caller may ask for the same and have it done
- * once more, which makes a new outcome: this one's is held on to. */
-static int await_outcome(cel_ctx *ctx, cel__amqp *amqp, const chore *c)
-{
-        cel_future *outcome = cel_future_ref(c->outcome);
-        int r = cel_await(ctx, outcome, NULL);
-        bool done = cel_future_done(outcome);
-
-        cel_future_unref(outcome);
-        if (done)
-                return r < 0 ? not_done(ctx, c, r) : 0;
-        /* This caller has left; what it asked for stays wanted, as if it had stayed. */
-        return r == CEL_ETIMEDOUT ? cel__amqp_timed_out(ctx, amqp) : r;
-}
-
 /* Have it done and wait for the outcome. With `ret_state` it is wanted this once. */
 static int chore_await(cel_ctx *ctx, cel__amqp_channel *channel, chore_kind kind, const cel_queue *queue,
                        cel_queue_state *ret_state)
 {
         cel__amqp *amqp = channel->amqp;
-        chore *c = NULL;
 
         if (ctx->loop != amqp->loop)
                 return cel_fail(ctx, CEL_ENOSUPPORT,
@@ -316,18 +258,30 @@ static int chore_await(cel_ctx *ctx, cel__amqp_channel *channel, chore_kind kind
                 return cel_fail(ctx, CEL_ECLOSED, "%s \"%s\": the transport is closed",
                                 queue->name ? "queue" : "exchange",
                                 queue->name ? queue->name : queue->exchange);
-        int r = chore_submit(ctx, channel, kind, queue, ret_state != NULL, &c);
-        if (r < 0)
-                return r;
+        chore *c = ret_state ? NULL : find_same_chore(channel, kind, queue);
+        if (!c && channel->chores_n == CHORES_MAX)
+                return cel_fail(ctx, CEL_EFULL, "a channel has at most %d declarations and consumers",
+                                CHORES_MAX);
+        if (c ? ask_again(c) < 0 : !(c = chore_add(channel, kind, queue, ret_state != NULL)))
+                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         if (kind == CHORE_CONSUME && channel_awaits_queue(channel, queue->name))
                 cel_future_complete(c->outcome, 0, NULL);
-        cel__amqp_ref(amqp);
         channel_attention(channel);
-        r = await_outcome(ctx, amqp, c);
-        if (r >= 0 && ret_state)
+
+        /* Another caller may ask for the same and have it done once more, which makes a new outcome: this one's is held on to. */
+        cel_future *outcome = cel_future_ref(c->outcome);
+        cel__amqp_ref(amqp);
+        c->refs++;
+        int r = cel_await(ctx, outcome, NULL);
+        if (r < 0 && cel_future_done(outcome))
+                explain_chore(ctx, c, r);
+        else if (r == CEL_ETIMEDOUT) /* this caller leaves; what it asked for stays wanted */
+                cel__amqp_timed_out(ctx, amqp);
+        else if (r >= 0 && ret_state)
                 *ret_state = c->state;
-        if (c->once)
-                chore_end(channel, c, CEL_ECLOSED);
+        if (ret_state)
+                chore_end(c, CEL_ECLOSED);
+        cel_future_unref(outcome);
         chore_unref(c);
         cel__amqp_unref(amqp);
         return r;
@@ -379,12 +333,12 @@ int cel__amqp_inspect(cel_ctx *ctx, cel__amqp_channel *channel, const char *name
 
 void cel__amqp_forget(cel__amqp_channel *channel, const cel_queue *queue)
 {
-        chore *c = find_same(channel, CHORE_DECLARE, queue);
+        chore *c = find_same_chore(channel, CHORE_DECLARE, queue);
 
         if (!c)
                 return;
         snprintf(c->error_text, sizeof(c->error_text), "it is not to be declared any more");
-        chore_end(channel, c, CEL_ECLOSED);
+        chore_end(c, CEL_ECLOSED);
 }
 
 int cel__amqp_consume(cel_ctx *ctx, cel__amqp_channel *channel, const char *queue,
