@@ -7,7 +7,6 @@
  * consumer waits until its queue is declared: while a declaration is refused and tried again, no delivery of another
  * channel's queue is lost to it. */
 #include "amqp/connection.h"
-#include "base/assert.h"
 #include "base/random.h"
 
 #include <celadon/log.h>
@@ -16,8 +15,8 @@
 #include <string.h>
 
 enum {
-        RETRY_MS_MIN = 1000, /* of a chore that failed; each try costs the channel, so it gets rarer */
         RETRY_MS_MAX = 60000,
+        TRIAL_MS = 5000,      /* to connect for a trial */
         OWNER_MS_MAX = 10000, /* between two looks whether another's queue is there */
 };
 
@@ -26,7 +25,7 @@ static const char OTHER_DURABILITY[] = "inequivalent arg 'durable'";
 /* Try it again, but later each time. */
 static void postpone_chore(cel_ctx *ctx, chore *c)
 {
-        c->retry_ms = c->retry_ms == 0 ? RETRY_MS_MIN : c->retry_ms * 2;
+        c->retry_ms = c->retry_ms == 0 ? CHORE_RETRY_MS_MIN : c->retry_ms * 2;
         if (c->retry_ms > RETRY_MS_MAX)
                 c->retry_ms = RETRY_MS_MAX;
         c->retry_at = cel_time_add_ms(cel_ctx_now(ctx),
@@ -75,7 +74,7 @@ static void chore_failed(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, int
         postpone_chore(ctx, c);
 }
 
-/* --- Refusals ---------------------------------------------------------------------------------- */
+/* --- Refusals --------------------------------------------------------------------------------- */
 
 static void warn_not_durable(cel__amqp_channel *channel, chore *c)
 {
@@ -204,59 +203,58 @@ static void chore_refused(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, ce
         chore_failed(ctx, channel, c, where->close_code, where->close_text);
 }
 
+/* Connect `other`, which has no supervisor, and open a channel on it. */
+static int open_trial(cel_ctx *ctx, cel__amqp *other, cel__amqp_channel **ret_channel)
+{
+        cel__amqp_channel *channel = NULL;
+        CEL_WITHIN_MS(ctx, TRIAL_MS);
+
+        int r = cel__amqp_channel_open(ctx, other, &(cel__amqp_channel_options){.prefetch = 1}, &channel);
+        if (r >= 0)
+                r = conn_connect(ctx, other);
+        if (r >= 0)
+                r = channel_open(ctx, channel);
+        if (r >= 0)
+                *ret_channel = channel;
+        return r;
+}
+
 /* Try it on another connection, which only it can lose. Returns whether it can be done on its own channel now. */
 static bool passes_trial(cel_ctx *ctx, cel__amqp_channel *channel, chore *c)
 {
+        cel__amqp *amqp = channel->amqp, *other;
+        const cel__amqp_options options = {.url = cel__url_ref(amqp->url),
+                                           .name = amqp->name,
+                                           .login = amqp->login,
+                                           .heartbeat_s = amqp->heartbeat_s_wanted,
+                                           .body_bytes_max = amqp->body_bytes_max,
+                                           .beside = amqp};
         cel__amqp_channel *where = NULL;
         bool has_tag = *c->tag;
-        int r = blame_begin_trial(ctx, channel->amqp, &where);
 
-        if (r >= 0)
-                r = requests_make(ctx, where, c, false);
+        if (conn_new(ctx, &options, &other) < 0) {
+                postpone_chore(ctx, c);
+                return false;
+        }
+        other->tls = amqp->tls ? cel_tls_ref(amqp->tls) : NULL;
+        bool passed = open_trial(ctx, other, &where) >= 0 && requests_make(ctx, where, c, false) >= 0;
         if (!has_tag) /* it was one of the other connection's */
                 c->tag[0] = '\0';
-        if (r >= 0) {
+        if (passed) {
                 c->alone = false;
-                if (channel->amqp->refused_look == look_of(c))
-                        channel->amqp->refused_look = 0;
+                if (amqp->refused_look == look_of(c))
+                        amqp->refused_look = 0;
         } else if (where && where->close_code < 0) {
                 chore_refused(ctx, channel, c, where);
         } else {
                 postpone_chore(ctx, c);
         }
-        blame_end_trial(ctx, where);
-        return r >= 0;
+        conn_leave(ctx, other, where != NULL);
+        cel__amqp_unref(other);
+        return passed;
 }
 
-/* --- Doing them -------------------------------------------------------------------------------- */
-
-/* What was declared outlives its channel. Where something is consumed, it is declared again nevertheless: the channel may have been
- * closed because the queue is gone. */
-static bool keeps_declarations(const cel__amqp_channel *channel)
-{
-        return !channel->options.on_delivery;
-}
-
-bool chore_is_done(const cel__amqp_channel *channel, const chore *c)
-{
-        bool kept = c->kind == CHORE_DECLARE && keeps_declarations(channel);
-
-        return c->wanted && c->done_in > 0 &&
-               c->done_in >= (kept ? channel->first_here : channel->incarnation);
-}
-
-/* In the order in which it was asked for. */
-void channel_schedule_chores(cel__amqp_channel *channel)
-{
-        if (keeps_declarations(channel) && channel->incarnation > channel->first_here)
-                return;
-        cel__list_for_each (node, &channel->chores) {
-                chore *c = cel__container(node, chore, node);
-
-                cel__list_remove(&c->todo);
-                chore_schedule(c);
-        }
-}
+/* --- Doing them ------------------------------------------------------------------------------- */
 
 /* Does the channel deliver? Then what is unsettled on it would go back, if the broker closed it. */
 static bool channel_delivers(const cel__amqp_channel *channel)
@@ -389,25 +387,4 @@ void channel_fail_chores(cel_ctx *ctx, cel__amqp_channel *channel, int code, con
                 if (c->retry_at.ns <= now.ns)
                         chore_failed(ctx, channel, c, code, text);
         }
-}
-
-void chore_do_again(chore *c)
-{
-        c->retry_ms = RETRY_MS_MIN;
-        chore_redo(c);
-}
-
-const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag)
-{
-        chore *consumer = chore_with_tag(channel, tag), *c = NULL;
-
-        if (!consumer || !consumer->wanted)
-                return NULL;
-        channel_forget_place(channel);
-        channel->amqp->upset_at = cel_clock_now(cel__runtime_clock(channel->amqp->runtime));
-        chore_redo(consumer);
-        while ((c = chore_about(channel, consumer->queue, c)))
-                if (c->kind == CHORE_DECLARE)
-                        chore_redo(c);
-        return consumer->queue;
 }

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
+ * The state of a connection, and its bytes out.
+ *
  * Design notes. Bytes come in on the loop's hub: frames are cut out of them and handed to whom they concern,
  * which never waits. Bytes go out under the mutex, whole frames only, from whichever thread has something to
  * say; a turn's frames are gathered and written once. Tasks only ever wait for outcomes. */
 #include "amqp/connection.h"
 #include "base/assert.h"
-#include "rt/runtime.h"
 #include "rt/waiters.h"
 
 #include <celadon/log.h>
@@ -13,7 +14,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { OUT_BYTES_KEEP = 256 * 1024 };
+enum {
+        OUT_BYTES_KEEP = 256 * 1024,
+        ALARM_MS = 3000, /* RabbitMQ looks at its memory every 2.5 s, so that a short alarm is over by then */
+};
 
 static const char *const state_name[CONN_STATES] = {
         [CONN_DOWN] = "down", [CONN_CONNECTING] = "connecting", [CONN_GREETING] = "greeting",
@@ -30,18 +34,17 @@ static const bool may_enter[CONN_STATES][CONN_STATES] = {
         [CONN_CLOSING] = {[CONN_DOWN] = true},
 };
 
-/* The port may be a wrong one as long as no AMQP has come from it. A broker that starts may be silent, too. */
-static const char port_remedy[] =
-        "; is it the port for AMQP? RabbitMQ has that at 5672, with TLS at 5671, and "
-        "at 15672 its management API";
-
 void conn_enter_locked(cel__amqp *amqp, conn_state next)
 {
         if (!may_enter[amqp->state][next])
                 cel__misuse("AMQP connection %s cannot go from %s to %s", amqp->name, state_name[amqp->state],
                             state_name[next]);
         amqp->state = next;
-        publish_watch_alarm_locked(amqp, next == CONN_BLOCKED);
+        amqp->stuck = false;
+        if (next == CONN_BLOCKED)
+                cel__timer_set(&amqp->loop->timers, &amqp->alarm, cel_time_add_ms(conn_now(amqp), ALARM_MS));
+        else
+                cel__timer_unset(&amqp->loop->timers, &amqp->alarm);
         conn_wake_publishers_locked(amqp);
 }
 
@@ -53,6 +56,14 @@ void conn_tell_state(cel__amqp *amqp)
                 cel_debug(NULL, "AMQP-STATE", "%s: %s -> %s", amqp->name, state_name[amqp->told_state],
                           state_name[state]);
         amqp->told_state = state;
+}
+
+void conn_enter(cel__amqp *amqp, conn_state next)
+{
+        pthread_mutex_lock(&amqp->mutex);
+        conn_enter_locked(amqp, next);
+        pthread_mutex_unlock(&amqp->mutex);
+        conn_tell_state(amqp);
 }
 
 bool conn_is_open(conn_state state)
@@ -77,72 +88,73 @@ void conn_attention(cel__amqp *amqp)
         cel_channel_try_send(amqp->attention, &token); /* full: it will look anyway */
 }
 
-/* Our code for what the broker says about a channel: a reply code, AMQP section 1.3 "Constants". */
-static int error_of_reply(unsigned reply_code)
+void channel_disturb(cel__amqp_channel *channel)
 {
-        switch (reply_code) {
-        case 311: /* CONTENT_TOO_LARGE */
-                return CEL_ETOOBIG;
-        case 312: /* NO_ROUTE */
-                return CEL_EUNROUTABLE;
-        case 403: /* ACCESS_REFUSED */
-                return CEL_EACCESS;
-        case 404: /* NOT_FOUND */
-                return CEL_ENOTFOUND;
-        case 405: /* RESOURCE_LOCKED */
-                return CEL_EBUSY;
-        case 406: /* PRECONDITION_FAILED */
-                return CEL_ECONFLICT;
-        case 506: /* RESOURCE_ERROR */
-                return CEL_EFULL;
-        case 530: /* NOT_ALLOWED */
-                return CEL_EACCESS;
-        case 540: /* NOT_IMPLEMENTED */
-                return CEL_ENOSUPPORT;
-        case 541: /* INTERNAL_ERROR; also what is switched off, such as transient queues from 4.3 on */
-                return CEL_ENACK;
-        default:
-                return CEL_ECLOSED;
-        }
+        if (cel__list_empty(&channel->restless) && !channel->free)
+                cel__list_append(&channel->amqp->restless, &channel->restless);
 }
 
-int conn_error_of_refusal(unsigned reply_code, const char *reason)
+void channel_attention(cel__amqp_channel *channel)
 {
-        int code = error_of_reply(reply_code);
-        bool limit = strstr(reason, "limit") && strstr(reason, "is reached");
-        bool others_may_leave = code == CEL_EACCESS && !strstr(reason, "limit (0)");
-
-        return limit && (code == CEL_ECONFLICT || others_may_leave) ? CEL_EFULL : code;
+        channel_disturb(channel);
+        conn_attention(channel->amqp);
 }
 
-void conn_copy_reason(char to[ERROR_TEXT_BYTES], amqp_bytes_t text)
+void conn_note_failure_locked(cel__amqp *amqp, int code, const char *text)
 {
-        const char *from = text.bytes;
-        size_t n = 0;
+        amqp->failure = code;
+        snprintf(amqp->failure_text, sizeof(amqp->failure_text), "%s", text);
+}
 
-        for (size_t i = 0; i < text.len && n < ERROR_TEXT_BYTES - 1; i++) {
-                char c = from[i] == '\n' ? ' ' : from[i];
+int cel__amqp_timed_out(cel_ctx *ctx, cel__amqp *amqp)
+{
+        const char *what = NULL;
+        char text[ERROR_TEXT_BYTES];
 
-                if (c != ' ' || (n > 0 && to[n - 1] != ' '))
-                        to[n++] = c;
-        }
-        to[n] = '\0';
+        pthread_mutex_lock(&amqp->mutex);
+        if (amqp->state == CONN_BLOCKED)
+                what = "the broker takes no messages";
+        else if (!conn_is_open(amqp->state))
+                what = "not connected in time";
+        snprintf(text, sizeof(text), "%s",
+                 amqp->state == CONN_BLOCKED ? amqp->blocked_text : amqp->failure_text);
+        pthread_mutex_unlock(&amqp->mutex);
+        return what ? cel_fail(ctx, CEL_ETIMEDOUT, "%s: %s", what, text) : CEL_ETIMEDOUT;
 }
 
 /* --- Bytes out -------------------------------------------------------------------------------- */
 
-void conn_want_locked(cel__amqp *amqp)
+static int put_ack_locked(void *arg, uint64_t tag, bool multiple)
 {
-        if (amqp->poller)
-                cel__poller_want(amqp->poller, (later_reads_locked(amqp) ? 0 : CEL__READABLE) |
-                                                       amqp->read_needs | amqp->write_needs);
+        cel__amqp_channel *channel = arg;
+        amqp_basic_ack_t ack = {.delivery_tag = tag, .multiple = multiple};
+
+        return cel__frame_put_method(&channel->amqp->out, channel->number, AMQP_BASIC_ACK_METHOD, &ack);
+}
+
+void conn_fail_acks_locked(cel__amqp *amqp)
+{
+        amqp->unsettled = true;
+        conn_flush_later_locked(amqp);
+}
+
+int channel_put_acks_locked(cel__amqp_channel *channel)
+{
+        cel__list_remove(&channel->acking);
+        channel->held_n = 0;
+        channel->held_bytes = 0;
+        channel->acked_at = channel->amqp->read_at;
+        int r = arrivals_tell(&channel->arrivals, put_ack_locked, channel);
+        if (r < 0)
+                conn_fail_acks_locked(channel->amqp);
+        return r;
 }
 
 /* Append the acknowledgements of these channels. */
 static int put_acks_locked(cel__list *acking)
 {
         while (!cel__list_empty(acking)) {
-                int r = consume_put_acks_locked(cel__container(acking->next, cel__amqp_channel, acking));
+                int r = channel_put_acks_locked(cel__container(acking->next, cel__amqp_channel, acking));
 
                 if (r < 0)
                         return r;
@@ -169,40 +181,13 @@ int conn_flush_locked(cel__amqp *amqp)
                 if (n < 0)
                         return (int)n;
                 cel__buf_consume(&amqp->out, (size_t)n);
-                amqp->written_at = cel_clock_now(cel__runtime_clock(amqp->runtime));
+                amqp->written_at = conn_now(amqp);
         }
         amqp->write_needs = 0;
         cel__buf_clear(&amqp->out, OUT_BYTES_KEEP);
         if (!cel__list_empty(&amqp->publishers))
                 conn_wake_publishers_locked(amqp);
         return 0;
-}
-
-/* On the loop: write, and have the poller tell when more can be written. */
-static void flush_here(cel__amqp *amqp)
-{
-        char text[CEL__STREAM_ERROR_BYTES] = "no memory for an acknowledgement";
-
-        pthread_mutex_lock(&amqp->mutex);
-        const char *missed = amqp->stream ? heartbeat_missed_locked(amqp) : NULL;
-        int r = missed                            ? CEL_ETIMEDOUT
-                : amqp->stream && amqp->unsettled ? CEL_ENOMEM
-                                                  : conn_flush_locked(amqp);
-        if (r < 0 && r != CEL_ENOMEM)
-                snprintf(text, sizeof(text), "%s", missed ? missed : amqp->stream->error);
-        else
-                conn_want_locked(amqp);
-        pthread_mutex_unlock(&amqp->mutex);
-        if (r >= 0)
-                return;
-        if (amqp->reads_later) /* what the broker has confirmed before the connection broke is not sent again */
-                conn_read(amqp);
-        conn_lost(amqp, r, "%s", text);
-}
-
-static void on_flush(cel__deferred *deferred)
-{
-        flush_here(cel__container(deferred, cel__amqp, flush));
 }
 
 void conn_flush_later_locked(cel__amqp *amqp)
@@ -213,15 +198,6 @@ void conn_flush_later_locked(cel__amqp *amqp)
                 cel__amqp_ref(amqp);
                 cel__loop_send(amqp->loop, &amqp->rouse);
         }
-}
-
-static void deliver_rouse(cel__mail *mail)
-{
-        cel__amqp *amqp = cel__container(mail, cel__amqp, rouse);
-
-        atomic_store(&amqp->rouse_sent, false);
-        flush_here(amqp);
-        cel__amqp_unref(amqp);
 }
 
 int conn_send_locked(cel__amqp *amqp, uint16_t channel, amqp_method_number_t id, const void *method)
@@ -239,64 +215,12 @@ int conn_send_locked(cel__amqp *amqp, uint16_t channel, amqp_method_number_t id,
         return r;
 }
 
-/* --- The stream ------------------------------------------------------------------------------- */
-
-static void on_ready(void *arg, int events)
+int conn_send(cel__amqp *amqp, uint16_t channel, amqp_method_number_t id, const void *method)
 {
-        cel__amqp *amqp = arg;
-
-        /* TLS may have to read before it can write, and to write before it can read: both are tried. */
-        if ((events & CEL__WRITABLE) || amqp->tls)
-                flush_here(amqp);
-        conn_read(amqp);
-}
-
-void conn_init_io(cel__amqp *amqp)
-{
-        cel__buf_init(&amqp->in, FRAME_BYTES_MAX + READ_BYTES);
-        cel__buf_init(&amqp->out, OUT_BYTES_MAX);
-        init_amqp_pool(&amqp->pool, 16 * 1024);
-        cel__list_init(&amqp->flush.node);
-        cel__list_init(&amqp->pump.node);
-        amqp->flush.run = on_flush;
-        amqp->pump.run = conn_on_pump;
-        amqp->rouse.deliver = deliver_rouse;
-        cel__timer_init(&amqp->alarm, publish_on_alarm);
-        later_init(amqp);
-}
-
-void conn_fini_io(cel__amqp *amqp)
-{
-        cel__list_remove(&amqp->flush.node);
-        cel__list_remove(&amqp->pump.node);
-        cel__buf_fini(&amqp->in);
-        cel__buf_fini(&amqp->out);
-        empty_amqp_pool(&amqp->pool);
-}
-
-int conn_attach(cel__amqp *amqp, cel__stream *stream)
-{
-        int r = cel__poller_new(amqp->loop, stream->fd, on_ready, amqp, &amqp->poller);
-
-        if (r < 0)
-                return r;
-        cel_assert(cel__buf_used(&amqp->out) == 0);
         pthread_mutex_lock(&amqp->mutex);
-        amqp->stream = stream;
-        amqp->read_needs = amqp->write_needs = 0;
-        amqp->missed = NULL;
-        amqp->guarded_at = (cel_time){0};
-        amqp->wedge_told = amqp->blocked = amqp->unsettled = amqp->sent_unhurried = false;
-        amqp->heartbeat_s = 0;
-        amqp->message_bytes_max = 0;
-        amqp->read_at = amqp->written_at = cel_clock_now(cel__runtime_clock(amqp->runtime));
-        amqp->frame_bytes_max = CEL__FRAME_BYTES_MIN;
-        conn_want_locked(amqp);
-        if (amqp->failure == 0) /* for who waits no longer than this goes on */
-                snprintf(amqp->failure_text, sizeof(amqp->failure_text), "%s: it has not greeted yet%s",
-                         amqp->peer, port_remedy);
+        int r = conn_send_locked(amqp, channel, id, method);
         pthread_mutex_unlock(&amqp->mutex);
-        return 0;
+        return r;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -330,80 +254,65 @@ int conn_request(cel_ctx *ctx, cel__amqp *amqp, expectation *expected, uint16_t 
         return r == CEL_ETIMEDOUT && met ? 0 : r; /* the answer came before this task ran again */
 }
 
-static void fail_expectation(expectation *expected)
+void expectation_fail(expectation *expected)
 {
         if (expected->wait)
                 cel__wait_finish(expected->wait, CEL_ECLOSED);
         *expected = (expectation){0};
 }
 
-/* --- Loss -------------------------------------------------------------------------------------- */
+/* --- References ------------------------------------------------------------------------------- */
 
-static bool is_port_in_doubt(const cel__amqp *amqp, int code)
+void conn_fini_io(cel__amqp *amqp)
 {
-        return amqp->state == CONN_GREETING && !*amqp->version && !amqp->closing &&
-               (code == CEL_ECLOSED || code == CEL_ETIMEDOUT || code == CEL_EPROTO || code == CEL_EVERSION);
+        cel__list_remove(&amqp->flush.node);
+        cel__list_remove(&amqp->pump.node);
+        cel__buf_fini(&amqp->in);
+        cel__buf_fini(&amqp->out);
+        empty_amqp_pool(&amqp->pool);
 }
 
-void conn_lost(cel__amqp *amqp, int code, const char *format, ...)
+static void conn_free(cel__amqp *amqp)
 {
-        char text[ERROR_TEXT_BYTES];
-        va_list args;
-
-        if (!amqp->stream)
-                return;
-        va_start(args, format);
-        int n = snprintf(text, sizeof(text), "%s: ", amqp->peer);
-        vsnprintf(text + n, sizeof(text) - (size_t)n, format, args);
-        va_end(args);
-        if (is_port_in_doubt(amqp, code))
-                snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s", port_remedy);
-        heartbeat_stop(amqp);
-        later_stop(amqp);
-
-        pthread_mutex_lock(&amqp->mutex);
-        conn_note_failure_locked(amqp, code, text);
-        amqp->poller = cel__poller_free(amqp->poller);
-        amqp->stream = cel__stream_free(amqp->stream);
-        cel__buf_clear(&amqp->out, 0);
+        cel_assert(!amqp->stream && cel__list_empty(&amqp->publishers));
         for (unsigned i = 1; i <= amqp->channels_n; i++) {
-                channel_down_locked(amqp->channels[i], text);
-                amqp->channels[i]->first_here = amqp->channels[i]->incarnation + 1;
-        }
-        if (amqp->state != CONN_DOWN)
-                conn_enter_locked(amqp, CONN_DOWN);
-        pthread_mutex_unlock(&amqp->mutex);
-        conn_tell_state(amqp);
+                cel__amqp_channel *channel = amqp->channels[i];
 
-        cel__buf_clear(&amqp->in, 0);
-        fail_expectation(&amqp->expected);
-        for (unsigned i = 1; i <= amqp->channels_n; i++) {
-                fail_expectation(&amqp->channels[i]->expected);
-                consume_forget(amqp->channels[i]);
-                channel_end_unwanted(amqp->channels[i]);
-                channel_retire_closing(amqp->channels[i]);
+                cel_assert(cel__list_empty(&channel->chores));
+                cel__content_free(channel->content);
+                arrivals_fini(&channel->arrivals);
+                free(channel->confirms);
+                free(channel);
         }
-        conn_attention(amqp);
+        conn_fini_io(amqp);
+        cel_task_unref(amqp->supervisor);
+        cel_channel_unref(amqp->attention);
+        cel_tls_unref(amqp->tls);
+        cel__url_free(amqp->url);
+        pthread_mutex_destroy(&amqp->mutex);
+        free(amqp);
 }
 
-void conn_note_failure_locked(cel__amqp *amqp, int code, const char *text)
+cel__amqp *cel__amqp_ref(cel__amqp *amqp)
 {
-        amqp->failure = code;
-        snprintf(amqp->failure_text, sizeof(amqp->failure_text), "%s", text);
+        atomic_fetch_add(&amqp->refs, 1);
+        return amqp;
 }
 
-int cel__amqp_timed_out(cel_ctx *ctx, cel__amqp *amqp)
+static void deliver_last_unref(cel__mail *mail)
 {
-        const char *what = NULL;
-        char text[ERROR_TEXT_BYTES];
+        conn_free(cel__container(mail, cel__amqp, rouse));
+}
 
-        pthread_mutex_lock(&amqp->mutex);
-        if (amqp->state == CONN_BLOCKED)
-                what = "the broker takes no messages";
-        else if (!conn_is_open(amqp->state))
-                what = "not connected in time";
-        snprintf(text, sizeof(text), "%s",
-                 amqp->state == CONN_BLOCKED ? amqp->blocked_text : amqp->failure_text);
-        pthread_mutex_unlock(&amqp->mutex);
-        return what ? cel_fail(ctx, CEL_ETIMEDOUT, "%s: %s", what, text) : CEL_ETIMEDOUT;
+cel__amqp *cel__amqp_unref(cel__amqp *amqp)
+{
+        if (!amqp || atomic_fetch_sub(&amqp->refs, 1) > 1)
+                return NULL;
+        if (cel__loop_is_here(amqp->loop)) {
+                conn_free(amqp);
+        } else { /* what it holds is the loop's; the letter is free, for it would hold a reference */
+                amqp->rouse.deliver = deliver_last_unref;
+                cel__loop_send(amqp->loop, &amqp->rouse);
+        }
+        return NULL;
 }

@@ -1,22 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The inside of an AMQP connection, shared by the files of this folder:
+ * The inside of an AMQP connection, shared by the files of this folder. Each file calls only those above it:
  *
- *     lifetime.c     open, ready, close, free
- *     connection.c   state, bytes out, requests, loss
- *     reading.c      bytes in, frames to whom they concern
- *     handshake.c    from a TCP connection to an open AMQP connection
- *     supervisor.c   the task that keeps it up: connect, restore, back off, close
- *     channel.c      channels: open, request and reply, close
+ *     refusal.c      what the broker refuses: our code, the remedy
+ *     connection.c   state, bytes out, requests, references
+ *     heartbeat.c    heartbeats, from the guardian's thread
+ *     later.c        what may wait, so that many of it are dealt with at a time
  *     wanted.c       what callers want declared and consumed on a channel: chores
- *     chores.c       doing them
- *     requests.c     the requests for that
- *     blame.c        over which of them the broker closed the connection; another connection, to try one
- *     upkeep.c       what was declared is looked after from time to time
  *     publish.c      publishing: confirms and returns
  *     consume.c      deliveries and their settlement
- *     later.c        what may wait, so that many of it are dealt with at a time
- *     heartbeat.c    heartbeats, from the guardian's thread
+ *     loss.c         a channel or the connection goes down, and over whose request
+ *     channel.c      channels: open, request and reply, close
+ *     reading.c      the stream: watched, written, read; frames to whom they concern
+ *     handshake.c    from nothing to an open connection; the goodbye
+ *     requests.c     the requests that chores are made of
+ *     chores.c       doing chores, and what follows a refusal
+ *     upkeep.c       what was declared is looked after from time to time
+ *     supervisor.c   the task that keeps it up: connect, restore, back off
+ *     lifetime.c     open, ready, close, free
  *
  *     retry.h        when to connect again, and to which host
  *     arrivals.h     what came and is not settled
@@ -33,6 +34,7 @@
 #include "net/stream.h"
 #include "rt/ctx.h"
 #include "rt/guardian.h"
+#include "rt/runtime.h"
 
 #include <celadon/channel.h>
 #include <celadon/task.h>
@@ -45,8 +47,13 @@ enum {
         READ_BYTES = 64 * 1024,            /* at once */
         OUT_BYTES_SOFT = 4 * 1024 * 1024,  /* above this, publishing waits */
         OUT_BYTES_MAX = 512 * 1024 * 1024, /* one message and everything that must not wait fit in between */
+        CHORE_RETRY_MS_MIN = 1000, /* of a chore that failed; each try costs the channel, so it gets rarer */
         ERROR_TEXT_BYTES = 512,
 };
+
+/* The port may be a wrong one as long as no AMQP has come from it. A broker that starts may be silent, too. */
+#define PORT_REMEDY \
+        "; is it the port for AMQP? RabbitMQ has that at 5672, with TLS at 5671, and at 15672 its management API"
 
 typedef enum conn_state {
         CONN_DOWN,       /* no connection; the supervisor waits before it tries again */
@@ -231,7 +238,7 @@ struct cel__amqp {
         size_t frame_bytes_max;
         unsigned channel_max;                          /* what the broker allows, and we */
         expectation expected;                          /* on channel 0 */
-        cel__amqp_channel *channels[CHANNELS_MAX + 1]; /* owned; [0] unused */
+        cel__amqp_channel *channels[CHANNELS_MAX + 1]; /* owned; [0] is NULL */
         unsigned channels_n, free_n;                   /* `free_n` of them are free */
         cel__list restless;                            /* channels that the supervisor has to look at */
         cel__list by_queue[CHORE_BUCKETS]; /* a hash table of the chores of all channels: see chore_about() */
@@ -286,21 +293,60 @@ static inline const char *or_empty(const char *text)
         return text ? text : "";
 }
 
+static inline cel_time conn_now(const cel__amqp *amqp)
+{
+        return cel_clock_now(cel__runtime_clock(amqp->runtime));
+}
+
+/* --- refusal.c -------------------------------------------------------------------------------- */
+
+/* Our code for what the broker refuses, by its reply code and its reason: one queue more than a virtual host may have is 406, as one that
+ * exists is. */
+int refusal_code(unsigned reply_code, const char *reason);
+
+/* Copy what the broker says into one line. */
+void refusal_copy_reason(char to[ERROR_TEXT_BYTES], amqp_bytes_t text);
+
+/* Tell whoever asked for something that the broker has refused it, as cel_refusal_of() gives it: fail with `code` and a sentence that names what
+ * was refused, the broker's reason, and what helps, if that is known. `refusal` is copied; its remedy is found here. */
+int refusal_fail(cel_ctx *ctx, int code, const cel_refusal *refusal);
+
+/* A remedy for the broker's reason, whatever it has refused. NULL: none is known. */
+const char *refusal_remedy(const char *reason);
+
+/* RabbitMQ names both sizes when a message is larger than its max_message_size. */
+bool refusal_read_sizes(const char *reason, uint64_t *ret_body_bytes, uint64_t *ret_body_bytes_max);
+
 /* --- connection.c ----------------------------------------------------------------------------- */
 
 /* Go to another state; the one door. With the mutex held; conn_tell_state() after that. */
 void conn_enter_locked(cel__amqp *amqp, conn_state next);
 
-/* Take on a new stream and watch it.
- * Errors: CEL_ENOMEM, CEL_ESYSTEM. */
-int conn_attach(cel__amqp *amqp, cel__stream *stream);
+/* The same without the mutex, and the log is told. */
+void conn_enter(cel__amqp *amqp, conn_state next);
 
-/* The connection is lost, for this reason, unless it is down already: everything under way fails, the
- * supervisor is told. On the loop. */
-void conn_lost(cel__amqp *amqp, int code, const char *format, ...) CEL_PRINTF(3, 4);
+/* Log the state, if it is news. On the loop, without the mutex: whoever writes the log may publish. */
+void conn_tell_state(cel__amqp *amqp);
+
+bool conn_is_open(conn_state state);
+
+/* Is it down because nobody was there, or hung up, and not because of what the broker said? */
+bool conn_is_unreached(const cel__amqp *amqp);
 
 /* Remember why it is down. With the mutex held. */
 void conn_note_failure_locked(cel__amqp *amqp, int code, const char *text);
+
+/* Wake everybody in the list `publishers`, so that they look again. With the mutex held. */
+void conn_wake_publishers_locked(cel__amqp *amqp);
+
+/* "Supervisor, look again." From the loop. */
+void conn_attention(cel__amqp *amqp);
+
+/* Have the supervisor look at the channel when it looks next: other things are wanted of it, or it has changed. On the loop. */
+void channel_disturb(cel__amqp_channel *channel);
+
+/* The same at once. */
+void channel_attention(cel__amqp_channel *channel);
 
 /* Have what is in `out` written before the loop next waits, from whichever thread. With the mutex held. Connections are
  * flushed in the order in which this was asked for: what was acknowledged before it was handled is acknowledged on the wire
@@ -314,6 +360,14 @@ int conn_flush_locked(cel__amqp *amqp);
 /* Append one method. With the mutex held.
  * Errors: as cel__frame_put_method(), CEL_ECLOSED. */
 int conn_send_locked(cel__amqp *amqp, uint16_t channel, amqp_method_number_t id, const void *method);
+int conn_send(cel__amqp *amqp, uint16_t channel, amqp_method_number_t id, const void *method);
+
+/* Append the acknowledgements that have been gathered. With the mutex held.
+ * Errors: CEL_ENOMEM: the connection is given up. */
+int channel_put_acks_locked(cel__amqp_channel *channel);
+
+/* Something cannot be acknowledged, and the broker would wait for it for ever: only a new connection helps. With the mutex held. */
+void conn_fail_acks_locked(cel__amqp *amqp);
 
 /* Send a method, unless `id` is 0, and wait for another. On the supervisor's ctx.
  * Errors: CEL_ECLOSED (the channel or connection went away instead: its own text says why), CEL_ETIMEDOUT,
@@ -321,92 +375,32 @@ int conn_send_locked(cel__amqp *amqp, uint16_t channel, amqp_method_number_t id,
 int conn_request(cel_ctx *ctx, cel__amqp *amqp, expectation *expected, uint16_t channel,
                  amqp_method_number_t id, const void *method, amqp_method_number_t wanted);
 
-/* Wake everybody in the list `publishers`, so that they look again. With the mutex held. */
-void conn_wake_publishers_locked(cel__amqp *amqp);
+/* The answer will not come: whoever waits for it gets CEL_ECLOSED. */
+void expectation_fail(expectation *expected);
 
-/* "Supervisor, look again." From the loop. */
-void conn_attention(cel__amqp *amqp);
-
-bool conn_is_open(conn_state state);
-
-/* Is it down because nobody was there, or hung up, and not because of what the broker said? */
-bool conn_is_unreached(const cel__amqp *amqp);
-
-/* Watch the stream for what reading and writing need. With the mutex held. */
-void conn_want_locked(cel__amqp *amqp);
-
-/* Log the state, if it is news. On the loop, without the mutex: whoever writes the log may publish. */
-void conn_tell_state(cel__amqp *amqp);
-
-/* Our code for what the broker refuses, by its reply code and its reason: one queue more than a virtual host may have is 406, as one that
- * exists is. */
-int conn_error_of_refusal(unsigned reply_code, const char *reason);
-
-/* Copy what the broker says into one line. */
-void conn_copy_reason(char to[ERROR_TEXT_BYTES], amqp_bytes_t text);
-
-/* Make and free the buffers and timers of bytes in and out, for lifetime.c. */
-void conn_init_io(cel__amqp *amqp);
+/* Free what conn_init_io() has made. */
 void conn_fini_io(cel__amqp *amqp);
 
-/* --- reading.c -------------------------------------------------------------------------------- */
+/* --- heartbeat.c ------------------------------------------------------------------------------ */
 
-/* Read what has come. On the hub. */
-void conn_read(cel__amqp *amqp);
-void conn_on_pump(cel__deferred *deferred);
+int heartbeat_start(cel__amqp *amqp);
+void heartbeat_stop(cel__amqp *amqp);
+/* Why the connection is to be given up before more is read from it, or written; NULL: it is not. With the mutex held. */
+const char *heartbeat_missed_locked(cel__amqp *amqp);
 
-/* --- handshake.c ------------------------------------------------------------------------------ */
-int conn_handshake(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host);
+/* --- later.c ---------------------------------------------------------------------------------- */
 
-/* --- lifetime.c ------------------------------------------------------------------------------- */
+/* The connection is lost: nothing waits any more. On the loop. */
+void later_stop(cel__amqp *amqp);
 
-/* Another connection to the same broker, without a supervisor. Unref it.
- * Errors: CEL_ENOMEM. */
-int conn_new_beside(cel_ctx *ctx, const cel__amqp *amqp, cel__amqp **ret_amqp);
+/* May the broker hear later of an acknowledgement on this channel? If so, it will. With the mutex held. */
+bool later_ack_locked(cel__amqp_channel *channel);
 
-/* --- supervisor.c ----------------------------------------------------------------------------- */
+/* May what comes be read later? On the loop, with the mutex held. */
+bool later_reads_locked(cel__amqp *amqp);
 
-/* Connect to the next host. Returns 0 when the connection is open. */
-int conn_connect(cel_ctx *ctx, cel__amqp *amqp);
-
-/* Say goodbye, if it is connected, and end it for good. */
-void conn_leave(cel_ctx *ctx, cel__amqp *amqp, bool politely);
-int conn_supervise(cel_ctx *ctx, void *arg);
-
-/* --- channel.c -------------------------------------------------------------------------------- */
-
-/* Bring every channel to what is wanted of it. Returns 0, or the error that the connection died of; channel
- * errors are kept with the chores they hit. `*ret_retry` is set when some chore failed that will be tried
- * again later. */
-int channels_reconcile(cel_ctx *ctx, cel__amqp *amqp, bool *ret_retry);
-
-/* Open it with the broker. */
-int channel_open(cel_ctx *ctx, cel__amqp_channel *channel);
-
-/* Have the supervisor look at the channel when it looks next: other things are wanted of it, or it has changed. On the loop. */
-void channel_disturb(cel__amqp_channel *channel);
-
-/* The same at once. */
-void channel_attention(cel__amqp_channel *channel);
-
-/* Make a request on a channel, for the supervisor. CEL_ECLOSED and the connection still up: the broker closed the channel, and
- * said why; maybe after it had answered, but before this task ran again. */
-int channel_request(cel_ctx *ctx, cel__amqp_channel *channel, amqp_method_number_t id, const void *method,
-                    amqp_method_number_t wanted);
-
-/* The channel is open no more, as `text` says. With the mutex held. */
-void channel_down_locked(cel__amqp_channel *channel, const char *text);
-
-/* A stream is read from where its consumer's arguments say. */
-void channel_forget_place(cel__amqp_channel *channel);
-
-/* The connection is down. If nobody wants the channel any more, it is free. */
-void channel_retire_closing(cel__amqp_channel *channel);
-
-void channel_free(cel__amqp_channel *channel);
-
-/* A method came for it. Returns 0, or CEL_EPROTO with the connection to be dropped. */
-int channel_on_method(cel__amqp_channel *channel, amqp_method_number_t id, void *method);
+/* amqp->later is due: acknowledgements wait no longer. Returns whether there may be something unread. */
+bool later_release(cel__amqp *amqp);
 
 /* --- wanted.c --------------------------------------------------------------------------------- */
 
@@ -421,14 +415,20 @@ chore *chore_about(const cel__amqp_channel *channel, const char *queue, const ch
 /* The consumer that the broker knows by this tag; NULL: there is none. */
 chore *chore_with_tag(const cel__amqp_channel *channel, amqp_bytes_t tag);
 
-/* Have the chore done, done again, or undone. */
-void chore_schedule(chore *c);
+/* Has the broker done it, and need not do it again? */
+bool chore_is_done(const cel__amqp_channel *channel, const chore *c);
 
 /* Have the chore done again, although it is done. */
 void chore_redo(chore *c);
 
 /* End the chore: take it out of the list, and tell whoever waits for it. */
 void chore_end(chore *c, int status);
+
+/* The channel has been opened: have it done again what the broker has forgotten. */
+void channel_schedule_chores(cel__amqp_channel *channel);
+
+/* The broker ended the consumer with this tag: it is to be done again. Returns its queue; NULL: there is none. */
+const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag);
 
 /* No unwanted consumer is left: whoever waits for that is told. */
 void channel_tell_quiet(cel__amqp_channel *channel);
@@ -442,67 +442,11 @@ void channel_end_unwanted(cel__amqp_channel *channel);
 /* Every chore ends with CEL_ECLOSED. */
 void channel_abandon_chores(cel__amqp_channel *channel);
 
-/* --- chores.c --------------------------------------------------------------------------------- */
-
-/* The channel has been opened: have it done again what the broker has forgotten. */
-void channel_schedule_chores(cel__amqp_channel *channel);
-
-enum { CHANNEL_IS_SETTLED = 1, CHANNEL_IS_WAITING };
-
-/* Do the next chore of an open channel. CHANNEL_IS_SETTLED: there is none. CHANNEL_IS_WAITING: none now, but later.
- * Errors: CEL_ECLOSED: the channel or the connection is closed; the chore knows if that was its fault. */
-int channel_do_chore(cel_ctx *ctx, cel__amqp_channel *channel, bool *ret_retry);
-
-/* Nothing can be done on this channel now. */
-void channel_fail_chores(cel_ctx *ctx, cel__amqp_channel *channel, int code, const char *text);
-
-/* Do the chore again, because the broker refuses by now what was done. Its channel loses no delivery to that. */
-void chore_do_again(chore *c);
-
-/* Has the broker done it, and need not do it again? */
-bool chore_is_done(const cel__amqp_channel *channel, const chore *c);
-
-/* The broker ended the consumer with this tag: it is to be done again. Returns its queue; NULL: there is none. */
-const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag);
-
-/* --- requests.c ------------------------------------------------------------------------------- */
-
-/* Ask the broker for all that the chore is made of. With `only_looks`, a queue is looked for and not declared.
- * Errors: as channel_request(); CEL_EINVAL: nothing was sent. */
-int requests_make(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, bool only_looks);
-int requests_stop_consuming(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c);
-
-/* --- blame.c ---------------------------------------------------------------------------------- */
-
-/* The broker closes the connection, with this code and reason: find out over whose request or message. Returns whether it was
- * over one. On the hub, before the connection is lost. */
-bool blame_connection_close(cel__amqp *amqp, const amqp_connection_close_t *close);
-
-/* Open a channel on a connection of its own, to try there what the broker may close the connection over. Free both with
- * blame_end_trial(), which takes NULL.
- * Waits:  5 s at most.
- * Errors: whatever keeps it from being connected. */
-int blame_begin_trial(cel_ctx *ctx, const cel__amqp *amqp, cel__amqp_channel **ret_channel);
-void blame_end_trial(cel_ctx *ctx, cel__amqp_channel *channel);
-
-/* --- upkeep.c --------------------------------------------------------------------------------- */
-
-/* Look for the queues that are consumed, and declare the rest again, as far as it is time for that. CEL_ECLOSED: the connection is lost. */
-int upkeep(cel_ctx *ctx, cel__amqp *amqp);
-
-/* Look for what is consumed on the channels that cel__amqp_doubt() has named. CEL_ECLOSED: the connection is lost. */
-int upkeep_doubted(cel_ctx *ctx, cel__amqp *amqp);
-
-/* When to do so next: the more there is to look after, the later. */
-cel_time upkeep_due(const cel__amqp *amqp);
-
 /* --- publish.c -------------------------------------------------------------------------------- */
 
 /* Give the channel what its publishes need. Errors: CEL_ENOMEM. */
 int publish_init(cel__amqp_channel *channel);
 
-/* The connection is blocked, or is not any more. On the loop, with the mutex held. */
-void publish_watch_alarm_locked(cel__amqp *amqp, bool blocked);
 /* Of amqp->alarm: it is due. */
 void publish_on_alarm(cel__timer *alarm);
 void publish_on_ack_locked(cel__amqp_channel *channel, uint64_t tag, bool multiple, int outcome);
@@ -515,50 +459,110 @@ void publish_hold(cel_ctx *ctx, cel__amqp_channel *channel);
 
 /* --- consume.c -------------------------------------------------------------------------------- */
 
-/* Append the acknowledgements that have been gathered. With the mutex held.
- * Errors: CEL_ENOMEM: the connection is given up. */
-int consume_put_acks_locked(cel__amqp_channel *channel);
-int consume_on_content_frame(cel__amqp_channel *channel, const cel__frame *frame);
 void consume_on_deliver(cel__amqp_channel *channel, const amqp_basic_deliver_t *deliver);
 void consume_on_return(cel__amqp_channel *channel, const amqp_basic_return_t *returned);
+/* Errors: CEL_EPROTO (the wrong order of frames), CEL_ENOMEM: the connection is to be given up. */
+int consume_on_content_frame(cel__amqp_channel *channel, const cel__frame *frame);
 /* Forget the message that was coming in: the rest of it will not come. */
 void consume_forget(cel__amqp_channel *channel);
 
-/* --- later.c ---------------------------------------------------------------------------------- */
+/* --- loss.c ----------------------------------------------------------------------------------- */
 
-void later_init(cel__amqp *amqp);
+/* The channel is open no more, as `text` says. With the mutex held. */
+void channel_down_locked(cel__amqp_channel *channel, const char *text);
 
-/* The connection is lost: nothing waits any more. On the loop. */
-void later_stop(cel__amqp *amqp);
+/* The broker does not know the channel. If nobody wants it any more, it is free: its number can have another channel. */
+void channel_retire_closing(cel__amqp_channel *channel);
 
-/* May the broker hear later of an acknowledgement on this channel? If so, it will. With the mutex held. */
-bool later_ack_locked(cel__amqp_channel *channel);
+/* The connection is lost, for this reason, unless it is down already: everything under way fails, the
+ * supervisor is told. On the loop. */
+void conn_lost(cel__amqp *amqp, int code, const char *format, ...) CEL_PRINTF(3, 4);
 
-/* May what comes be read later? On the loop, with the mutex held. */
-bool later_reads_locked(cel__amqp *amqp);
+/* The broker closes the connection, with this code and reason: find out over whose request or message. Returns whether it was
+ * over one. On the hub, before the connection is lost. */
+bool blame_connection_close(cel__amqp *amqp, const amqp_connection_close_t *close);
 
-/* --- refusal.c -------------------------------------------------------------------------------- */
+/* --- channel.c -------------------------------------------------------------------------------- */
 
-/* Tell whoever asked for something that the broker has refused it, as cel_refusal_of() gives it: fail with `code` and a sentence that names what
- * was refused, the broker's reason, and what helps, if that is known. `refusal` is copied; its remedy is found here. */
-int refusal_fail(cel_ctx *ctx, int code, const cel_refusal *refusal);
+/* Open it with the broker, and close it there. */
+int channel_open(cel_ctx *ctx, cel__amqp_channel *channel);
+int channel_close(cel_ctx *ctx, cel__amqp_channel *channel);
 
-/* A remedy for the broker's reason, whatever it has refused. NULL: none is known. */
-const char *refusal_remedy(const char *reason);
+/* Make a request on a channel, for the supervisor. CEL_ECLOSED and the connection still up: the broker closed the channel, and
+ * said why; maybe after it had answered, but before this task ran again. */
+int channel_request(cel_ctx *ctx, cel__amqp_channel *channel, amqp_method_number_t id, const void *method,
+                    amqp_method_number_t wanted);
 
-/* RabbitMQ names both sizes when a message is larger than its max_message_size. */
-bool refusal_read_sizes(const char *reason, uint64_t *ret_body_bytes, uint64_t *ret_body_bytes_max);
+/* A method came for it. Returns 0, or CEL_EPROTO with the connection to be dropped. */
+int channel_on_method(cel__amqp_channel *channel, amqp_method_number_t id, void *method);
 
-/* --- heartbeat.c ------------------------------------------------------------------------------ */
-int heartbeat_start(cel__amqp *amqp);
-void heartbeat_stop(cel__amqp *amqp);
-/* Why the connection is to be given up before more is read from it, or written; NULL: it is not. With the mutex held. */
-const char *heartbeat_missed_locked(cel__amqp *amqp);
+/* --- reading.c -------------------------------------------------------------------------------- */
+
+/* Make the buffers and timers of bytes in and out. */
+void conn_init_io(cel__amqp *amqp);
+
+/* Take on a new stream and watch it.
+ * Errors: CEL_ENOMEM, CEL_ESYSTEM. */
+int conn_attach(cel__amqp *amqp, cel__stream *stream);
+
+/* Read what has come. On the hub. */
+void conn_read(cel__amqp *amqp);
+
+/* --- handshake.c ------------------------------------------------------------------------------ */
 
 /* Append the response of one of the two SASL mechanisms that RabbitMQ offers by default. The strings are taken as they are. The buffer then
  * holds a password: wipe it when sent.
  * Errors: CEL_ETOOBIG (the buffer's maximum), CEL_ENOMEM; nothing was appended then. */
 int cel__sasl_plain(const char *user, const char *password, cel__buf *out);
 int cel__sasl_amqplain(const char *user, const char *password, cel__buf *out);
+
+/* A connection that is down, and has no supervisor. Takes options->url, also on failure.
+ * Errors: CEL_ENOMEM. */
+int conn_new(cel_ctx *ctx, const cel__amqp_options *options, cel__amqp **ret_amqp);
+
+/* Connect to the next host. Returns 0 when the connection is open. */
+int conn_connect(cel_ctx *ctx, cel__amqp *amqp);
+
+/* Say goodbye, if it is connected, and end it for good. */
+void conn_leave(cel_ctx *ctx, cel__amqp *amqp, bool politely);
+
+/* --- requests.c ------------------------------------------------------------------------------- */
+
+/* Ask the broker for all that the chore is made of. With `only_looks`, a queue is looked for and not declared.
+ * Errors: as channel_request(); CEL_EINVAL: nothing was sent. */
+int requests_make(cel_ctx *ctx, cel__amqp_channel *channel, chore *c, bool only_looks);
+int requests_stop_consuming(cel_ctx *ctx, cel__amqp_channel *channel, const chore *c);
+
+/* --- chores.c --------------------------------------------------------------------------------- */
+
+enum { CHANNEL_IS_SETTLED = 1, CHANNEL_IS_WAITING };
+
+/* Do the next chore of an open channel. CHANNEL_IS_SETTLED: there is none. CHANNEL_IS_WAITING: none now, but later.
+ * Errors: CEL_ECLOSED: the channel or the connection is closed; the chore knows if that was its fault. */
+int channel_do_chore(cel_ctx *ctx, cel__amqp_channel *channel, bool *ret_retry);
+
+/* Nothing can be done on this channel now. */
+void channel_fail_chores(cel_ctx *ctx, cel__amqp_channel *channel, int code, const char *text);
+
+/* --- upkeep.c --------------------------------------------------------------------------------- */
+
+/* Look for the queues that are consumed, and declare the rest again, as far as it is time for that. CEL_ECLOSED: the connection is lost. */
+int upkeep(cel_ctx *ctx, cel__amqp *amqp);
+
+/* Look for what is consumed on the channels that cel__amqp_doubt() has named. CEL_ECLOSED: the connection is lost. */
+int upkeep_doubted(cel_ctx *ctx, cel__amqp *amqp);
+
+/* When to do so next: the more there is to look after, the later. */
+cel_time upkeep_due(const cel__amqp *amqp);
+
+/* --- supervisor.c ----------------------------------------------------------------------------- */
+
+/* Bring every channel to what is wanted of it. Returns 0, or the error that the connection died of; channel
+ * errors are kept with the chores they hit. `*ret_retry` is set when some chore failed that will be tried
+ * again later. */
+int channels_reconcile(cel_ctx *ctx, cel__amqp *amqp, bool *ret_retry);
+
+/* The supervisor's task. `arg` is the connection, of which it takes a reference. */
+int conn_supervise(cel_ctx *ctx, void *arg);
 
 #endif

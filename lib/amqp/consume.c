@@ -3,12 +3,12 @@
  * Deliveries: a method, a content header, body frames; and their settlement. Returned messages come in the
  * same way. */
 #include "amqp/connection.h"
-#include "base/assert.h"
 
 #include <string.h>
 
-static void begin(cel__amqp_channel *channel, amqp_bytes_t exchange, amqp_bytes_t routing_key)
+static void begin_content(cel__amqp_channel *channel, amqp_bytes_t exchange, amqp_bytes_t routing_key)
 {
+        consume_forget(channel);
         /* Short strings: at most 255 bytes. */
         channel->in_exchange_bytes = exchange.len;
         channel->in_routing_key_bytes = routing_key.len;
@@ -20,8 +20,7 @@ static void begin(cel__amqp_channel *channel, amqp_bytes_t exchange, amqp_bytes_
 
 void consume_on_deliver(cel__amqp_channel *channel, const amqp_basic_deliver_t *deliver)
 {
-        consume_forget(channel);
-        begin(channel, deliver->exchange, deliver->routing_key);
+        begin_content(channel, deliver->exchange, deliver->routing_key);
         channel->content_kind = CONTENT_DELIVERY;
         channel->delivery_tag = deliver->delivery_tag;
         channel->redelivered = deliver->redelivered;
@@ -34,8 +33,7 @@ void consume_on_deliver(cel__amqp_channel *channel, const amqp_basic_deliver_t *
 
 void consume_on_return(cel__amqp_channel *channel, const amqp_basic_return_t *returned)
 {
-        consume_forget(channel);
-        begin(channel, returned->exchange, returned->routing_key);
+        begin_content(channel, returned->exchange, returned->routing_key);
         channel->content_kind = CONTENT_RETURN;
 }
 
@@ -45,18 +43,7 @@ void consume_forget(cel__amqp_channel *channel)
         channel->content = cel__content_free(channel->content);
 }
 
-/* Of a stream, the broker says where in it a message stands. */
-static int64_t offset_of(const cel__amqp_channel *channel, const cel__content *content)
-{
-        int64_t offset;
-
-        if (!channel->reads_stream || !content ||
-            cel_headers_get_int(content->message.headers, "x-stream-offset", &offset) < 0)
-                return -1;
-        return offset;
-}
-
-static int deliver(cel__amqp_channel *channel, cel__content *content)
+static int deliver_content(cel__amqp_channel *channel, cel__content *content)
 {
         cel__amqp *amqp = channel->amqp;
         cel__amqp_delivery delivery = {.content = content,
@@ -65,9 +52,12 @@ static int deliver(cel__amqp_channel *channel, cel__content *content)
                                        .channel = channel,
                                        .incarnation = channel->incarnation,
                                        .tag = channel->delivery_tag};
+        int64_t offset = -1;
 
+        if (channel->reads_stream && content) /* the broker says where in the stream a message stands */
+                cel_headers_get_int(content->message.headers, "x-stream-offset", &offset);
         pthread_mutex_lock(&amqp->mutex);
-        int r = arrivals_add(&channel->arrivals, delivery.tag, offset_of(channel, content));
+        int r = arrivals_add(&channel->arrivals, delivery.tag, offset);
         channel->held_bytes += content ? content->message.body_bytes : 0;
         pthread_mutex_unlock(&amqp->mutex);
         if (r < 0) {
@@ -82,7 +72,7 @@ static int deliver(cel__amqp_channel *channel, cel__content *content)
 }
 
 /* The message is complete, or what came of it has been stepped over. */
-static int finish(cel__amqp_channel *channel)
+static int finish_content(cel__amqp_channel *channel)
 {
         cel__content *content = CEL_TAKE(channel->content);
         bool is_return = channel->content_kind == CONTENT_RETURN;
@@ -93,7 +83,7 @@ static int finish(cel__amqp_channel *channel)
                                          channel->in_routing_key, channel->in_routing_key_bytes,
                                          channel->redelivered);
         if (!is_return && channel->options.on_delivery)
-                return deliver(channel, content);
+                return deliver_content(channel, content);
         if (is_return && content)
                 publish_on_return(channel, &content->message);
         cel__content_free(content);
@@ -101,7 +91,7 @@ static int finish(cel__amqp_channel *channel)
 }
 
 /* A message that cannot be taken in is refused alone; its body is stepped over. */
-static int refuse(cel__amqp_channel *channel, const cel__frame *header, const char *why)
+static int skip_content(cel__amqp_channel *channel, const cel__frame *header, const char *why)
 {
         int r = cel__content_announced(header, &channel->skip_bytes);
 
@@ -109,7 +99,7 @@ static int refuse(cel__amqp_channel *channel, const cel__frame *header, const ch
         return r < 0 ? r : channel->skip_bytes == 0;
 }
 
-static int on_header(cel__amqp_channel *channel, const cel__frame *frame)
+static int on_content_header(cel__amqp_channel *channel, const cel__frame *frame)
 {
         /* What comes back was sent from here, and its sender is to know, however large it is. */
         size_t body_bytes_max = channel->content_kind == CONTENT_RETURN ? OUT_BYTES_MAX
@@ -117,13 +107,13 @@ static int on_header(cel__amqp_channel *channel, const cel__frame *frame)
         int r = cel__content_new_from_header(frame, body_bytes_max, &channel->content);
 
         if (r == CEL_EDECODE)
-                return refuse(channel, frame, "its properties cannot be read");
+                return skip_content(channel, frame, "its properties cannot be read");
         if (r == CEL_ETOOBIG)
-                return refuse(channel, frame, "it is larger than this side takes");
+                return skip_content(channel, frame, "it is larger than this side takes");
         return r;
 }
 
-static int on_body(cel__amqp_channel *channel, const cel__frame *frame)
+static int on_content_body(cel__amqp_channel *channel, const cel__frame *frame)
 {
         if (!channel->refused)
                 return cel__content_add_body(channel->content, frame);
@@ -144,16 +134,8 @@ int consume_on_content_frame(cel__amqp_channel *channel, const cel__frame *frame
         if (channel->content_kind == CONTENT_NONE || is_header == begun)
                 r = CEL_EPROTO;
         else
-                r = is_header ? on_header(channel, frame) : on_body(channel, frame);
-        if (r == 1)
-                r = finish(channel);
-        if (r < 0) {
-                conn_lost(channel->amqp, r,
-                          r == CEL_EPROTO ? "the broker sent a message in the wrong order of frames"
-                                          : "no memory for a message");
-                return r;
-        }
-        return 0;
+                r = is_header ? on_content_header(channel, frame) : on_content_body(channel, frame);
+        return r == 1 ? finish_content(channel) : r;
 }
 
 static bool is_stale_locked(const cel__amqp_delivery *delivery)
@@ -169,35 +151,8 @@ bool cel__amqp_is_stale(const cel__amqp_delivery *delivery)
         return stale;
 }
 
-static int put_ack_locked(void *arg, uint64_t tag, bool multiple)
-{
-        cel__amqp_channel *channel = arg;
-        amqp_basic_ack_t ack = {.delivery_tag = tag, .multiple = multiple};
-
-        return cel__frame_put_method(&channel->amqp->out, channel->number, AMQP_BASIC_ACK_METHOD, &ack);
-}
-
-/* Something cannot be acknowledged: the broker would wait for it for ever. */
-static void give_up_locked(cel__amqp *amqp)
-{
-        amqp->unsettled = true;
-        conn_flush_later_locked(amqp);
-}
-
-int consume_put_acks_locked(cel__amqp_channel *channel)
-{
-        cel__list_remove(&channel->acking);
-        channel->held_n = 0;
-        channel->held_bytes = 0;
-        channel->acked_at = channel->amqp->read_at;
-        int r = arrivals_tell(&channel->arrivals, put_ack_locked, channel);
-        if (r < 0)
-                give_up_locked(channel->amqp);
-        return r;
-}
-
 /* What is acknowledged in one turn is sent at its end: as one, where nothing before it is unsettled. The broker has less to do. */
-static int settle_locked(cel__amqp_channel *channel, uint64_t tag, cel_settlement how)
+static int settle_delivery_locked(cel__amqp_channel *channel, uint64_t tag, cel_settlement how)
 {
         amqp_basic_nack_t nack = {.delivery_tag = tag, .requeue = how == CEL_SETTLE_REQUEUE};
 
@@ -216,13 +171,6 @@ static int settle_locked(cel__amqp_channel *channel, uint64_t tag, cel_settlemen
         return 0;
 }
 
-/* A channel that closes gives everything back, at its place. A nack before that would put it at the end of a quorum queue (until
- * RabbitMQ 4.2), or behind what the next consumer of a single active one gets at once. */
-static bool goes_back_anyway_locked(const cel__amqp_channel *channel, cel_settlement how)
-{
-        return channel->closing && how == CEL_SETTLE_REQUEUE;
-}
-
 int cel__amqp_settle(const cel__amqp_delivery *delivery, cel_settlement how)
 {
         cel__amqp_channel *channel = delivery->channel;
@@ -230,10 +178,12 @@ int cel__amqp_settle(const cel__amqp_delivery *delivery, cel_settlement how)
         int r = CEL_ECLOSED;
 
         pthread_mutex_lock(&amqp->mutex);
-        if (!is_stale_locked(delivery) && !goes_back_anyway_locked(channel, how))
-                r = settle_locked(channel, delivery->tag, how);
+        /* A channel that closes gives everything back, at its place. A nack before that would put it at the end of a quorum queue (until
+         * RabbitMQ 4.2), or behind what the next consumer of a single active one gets at once. */
+        if (!is_stale_locked(delivery) && !(channel->closing && how == CEL_SETTLE_REQUEUE))
+                r = settle_delivery_locked(channel, delivery->tag, how);
         if (r < 0 && r != CEL_ECLOSED)
-                give_up_locked(amqp);
+                conn_fail_acks_locked(amqp);
         pthread_mutex_unlock(&amqp->mutex);
         cel__amqp_unref(amqp);
         return r;

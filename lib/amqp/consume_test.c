@@ -76,7 +76,7 @@ static const char *sent(world *w, char text[200])
 
         init_amqp_pool(&pool, 1024);
         while (!cel__list_empty(&w->connection.amqp.acking))
-                CHECK_INT(consume_put_acks_locked(&w->channel), 0);
+                CHECK_INT(channel_put_acks_locked(&w->channel), 0);
         text[0] = '\0';
         while (test_connection_next(&w->connection, &pool, &channel, &id, &method)) {
                 size_t n = strlen(text);

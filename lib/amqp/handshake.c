@@ -1,12 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * From a TCP connection to an open AMQP connection (AMQP 0-9-1, class connection). */
+ * From nothing to an open AMQP connection, and its goodbye (AMQP 0-9-1, class connection). */
 #include "amqp/connection.h"
-#include "rt/runtime.h"
-
 #include "wire/bytes.h"
+
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+enum {
+        CONNECT_MS = 5000,
+        HANDSHAKE_MS = 10000,
+        GOODBYE_MS = 1500,
+        CREDENTIALS_BYTES_MAX = 16 * 1024,
+};
 
 /* --- Responses of SASL ------------------------------------------------------------------------ */
 
@@ -51,10 +58,10 @@ int cel__sasl_amqplain(const char *user, const char *password, cel__buf *out)
         return 0;
 }
 
+/* --- The handshake ---------------------------------------------------------------------------- */
+
 static const char *const mechanisms[] = {
         [CEL__AMQP_AMQPLAIN] = "AMQPLAIN", [CEL__AMQP_PLAIN] = "PLAIN", [CEL__AMQP_EXTERNAL] = "EXTERNAL"};
-
-enum { CREDENTIALS_BYTES_MAX = 16 * 1024 };
 
 static bool word_in(amqp_bytes_t list, const char *word)
 {
@@ -80,21 +87,6 @@ typedef struct greeting {
         amqp_connection_tune_t tune;
 } greeting;
 
-static void read_version(const amqp_table_t *properties, char version[CEL__AMQP_VERSION_BYTES])
-{
-        static const char name[] = "version";
-
-        for (int i = 0; i < properties->num_entries; i++) {
-                const amqp_table_entry_t *entry = &properties->entries[i];
-                const amqp_bytes_t *text = &entry->value.value.bytes;
-
-                if (entry->value.kind == AMQP_FIELD_KIND_UTF8 && entry->key.len == strlen(name) &&
-                    memcmp(entry->key.bytes, name, entry->key.len) == 0)
-                        snprintf(version, CEL__AMQP_VERSION_BYTES, "%.*s", (int)text->len,
-                                 (const char *)text->bytes);
-        }
-}
-
 static void on_start(void *arg, const void *method)
 {
         const amqp_connection_start_t *start = method;
@@ -104,7 +96,15 @@ static void on_start(void *arg, const void *method)
         g->mechanism_ok = word_in(start->mechanisms, g->mechanism);
         snprintf(g->offered, sizeof(g->offered), "%.*s", (int)start->mechanisms.len,
                  (char *)start->mechanisms.bytes);
-        read_version(&start->server_properties, g->version);
+        for (int i = 0; i < start->server_properties.num_entries; i++) {
+                const amqp_table_entry_t *entry = &start->server_properties.entries[i];
+                const amqp_bytes_t *text = &entry->value.value.bytes;
+
+                if (entry->value.kind == AMQP_FIELD_KIND_UTF8 && entry->key.len == strlen("version") &&
+                    memcmp(entry->key.bytes, "version", entry->key.len) == 0)
+                        snprintf(g->version, sizeof(g->version), "%.*s", (int)text->len,
+                                 (const char *)text->bytes);
+        }
 }
 
 static void on_tune(void *arg, const void *method)
@@ -157,9 +157,7 @@ static int send_start_ok(cel__amqp *amqp, const cel__url_host *host)
                         .response = {cel__buf_used(&response), response.bytes},
                         .locale = amqp_cstring_bytes("en_US"),
                 };
-                pthread_mutex_lock(&amqp->mutex);
-                r = conn_send_locked(amqp, 0, AMQP_CONNECTION_START_OK_METHOD, &ok);
-                pthread_mutex_unlock(&amqp->mutex);
+                r = conn_send(amqp, 0, AMQP_CONNECTION_START_OK_METHOD, &ok);
         }
         if (response.bytes)
                 explicit_bzero(response.bytes, response.capacity);
@@ -194,19 +192,13 @@ static int send_tune_ok(cel__amqp *amqp, const amqp_connection_tune_t *tune)
         return r;
 }
 
-static int open_virtual_host(cel_ctx *ctx, cel__amqp *amqp)
+static int shake_hands(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host)
 {
-        const char *name = amqp->url->virtual_host && *amqp->url->virtual_host ? amqp->url->virtual_host
-                                                                               : "/";
-        amqp_connection_open_t open = {.virtual_host = amqp_cstring_bytes(name)};
-
-        return conn_request(ctx, amqp, &amqp->expected, 0, AMQP_CONNECTION_OPEN_METHOD, &open,
-                            AMQP_CONNECTION_OPEN_OK_METHOD);
-}
-
-int conn_handshake(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host)
-{
+        const char *virtual_host = or_empty(amqp->url->virtual_host);
+        amqp_connection_open_t open = {
+                .virtual_host = amqp_cstring_bytes(*virtual_host ? virtual_host : "/")};
         greeting g = {.mechanism = mechanisms[amqp->login]};
+        CEL_WITHIN_MS(ctx, HANDSHAKE_MS);
 
         pthread_mutex_lock(&amqp->mutex);
         int r = cel__frame_put_protocol_header(&amqp->out);
@@ -215,8 +207,7 @@ int conn_handshake(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host)
         if (r < 0)
                 return r;
 
-        amqp->expected.on_method = on_start;
-        amqp->expected.arg = &g;
+        amqp->expected = (expectation){.on_method = on_start, .arg = &g};
         r = conn_request(ctx, amqp, &amqp->expected, 0, 0, NULL, AMQP_CONNECTION_START_METHOD);
         if (r < 0)
                 return r;
@@ -232,14 +223,148 @@ int conn_handshake(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host)
         r = send_start_ok(amqp, host);
         if (r < 0)
                 return r;
-        amqp->expected.on_method = on_tune;
-        amqp->expected.arg = &g;
+        amqp->expected = (expectation){.on_method = on_tune, .arg = &g};
         r = conn_request(ctx, amqp, &amqp->expected, 0, 0, NULL, AMQP_CONNECTION_TUNE_METHOD);
         if (r >= 0)
                 r = send_tune_ok(amqp, &g.tune);
         if (r >= 0)
-                r = open_virtual_host(ctx, amqp);
+                r = conn_request(ctx, amqp, &amqp->expected, 0, AMQP_CONNECTION_OPEN_METHOD, &open,
+                                 AMQP_CONNECTION_OPEN_OK_METHOD);
         if (r >= 0) /* it may have been lost between the last answer and now */
                 r = amqp->stream ? heartbeat_start(amqp) : CEL_ECLOSED;
         return r;
+}
+
+/* --- Connecting and leaving ------------------------------------------------------------------- */
+
+int conn_new(cel_ctx *ctx, const cel__amqp_options *options, cel__amqp **ret_amqp)
+{
+        cel__amqp *amqp = calloc(1, sizeof(*amqp));
+
+        if (!amqp || cel_channel_new(1, 1, &amqp->attention) < 0) {
+                cel__url_free(options->url);
+                free(amqp);
+                return CEL_ENOMEM;
+        }
+        amqp->runtime = cel_ctx_runtime(ctx);
+        amqp->loop = ctx->loop;
+        atomic_init(&amqp->refs, 1);
+        amqp->url = options->url;
+        amqp->read_url = options->read_url;
+        amqp->read_url_arg = options->arg;
+        snprintf(amqp->name, sizeof(amqp->name), "%s", options->name);
+        snprintf(amqp->failure_text, sizeof(amqp->failure_text), "%s has not answered yet",
+                 amqp->url->hosts_n > 0 && *amqp->url->hosts->name ? amqp->url->hosts->name : "localhost");
+        amqp->login = options->login;
+        amqp->heartbeat_s_wanted = options->heartbeat_s;
+        amqp->body_bytes_max = options->body_bytes_max;
+        amqp->brief = options->beside;
+        retry_init(&amqp->retry, &options->retry, amqp->url->hosts_n);
+        if (options->beside)
+                retry_begin_beside(&amqp->retry, &options->beside->retry);
+        cel__list_init(&amqp->publishers);
+        cel__list_init(&amqp->restless);
+        cel__table_init(amqp->by_queue);
+        conn_init_io(amqp);
+        pthread_mutex_init(&amqp->mutex, NULL);
+        *ret_amqp = amqp;
+        return 0;
+}
+
+static const cel__url_host *next_host(cel__amqp *amqp)
+{
+        static const cel__url_host no_host = {.name = "localhost"};
+        /* The password may have changed since the last connection. */
+        cel__url *url = amqp->read_url ? amqp->read_url(amqp->read_url_arg) : NULL;
+
+        if (url && url->hosts_n == amqp->url->hosts_n) {
+                cel__url_free(amqp->url);
+                amqp->url = url;
+        } else {
+                cel__url_free(url);
+        }
+        return amqp->url->hosts_n == 0 ? &no_host : &amqp->url->hosts[retry_host(&amqp->retry)];
+}
+
+/* TCP and, if wanted, the TLS layer; its handshake comes with the first bytes. */
+static int connect_stream(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host)
+{
+        const char *name = *host->name ? host->name : "localhost";
+        uint16_t port = host->port ? host->port : 5672; /* oslo.messaging's default, with TLS too */
+        cel__stream *stream;
+        CEL_WITHIN_MS(ctx, CONNECT_MS);
+
+        snprintf(amqp->peer, sizeof(amqp->peer), "%.255s port %u", name, port);
+        int r = cel__tcp_connect(ctx, name, port, &stream);
+        if (r < 0)
+                return r;
+        if (amqp->tls && (r = cel__tls_stream_new(amqp->tls, name, stream, &stream)) < 0)
+                cel_fail(ctx, r, "no memory for TLS");
+        if (r >= 0)
+                r = conn_attach(amqp, stream);
+        if (r < 0)
+                cel__stream_free(stream);
+        return r;
+}
+
+/* Open, or blocked right away: a broker short of memory says so behind its greeting. */
+static void open_up(cel__amqp *amqp)
+{
+        amqp->upset_at = conn_now(amqp);
+        pthread_mutex_lock(&amqp->mutex);
+        conn_note_failure_locked(amqp, 0, "");
+        if (amqp->was_open) {
+                amqp->up_again_at = amqp->upset_at;
+                amqp->reconnects++;
+        }
+        amqp->was_open = true;
+        conn_enter_locked(amqp, CONN_OPEN);
+        if (amqp->blocked)
+                conn_enter_locked(amqp, CONN_BLOCKED);
+        pthread_mutex_unlock(&amqp->mutex);
+        conn_tell_state(amqp);
+}
+
+int conn_connect(cel_ctx *ctx, cel__amqp *amqp)
+{
+        const cel__url_host *host = next_host(amqp);
+
+        conn_enter(amqp, CONN_CONNECTING);
+        int r = connect_stream(ctx, amqp, host);
+        if (r < 0) {
+                pthread_mutex_lock(&amqp->mutex);
+                conn_note_failure_locked(amqp, r, cel_ctx_error_text(ctx, r));
+                conn_enter_locked(amqp, CONN_DOWN);
+                pthread_mutex_unlock(&amqp->mutex);
+                conn_tell_state(amqp);
+                return r;
+        }
+        conn_enter(amqp, CONN_GREETING);
+        r = shake_hands(ctx, amqp, host);
+        if (r == CEL_ETIMEDOUT)
+                cel_fail(ctx, r, "the broker accepted the connection but did not greet in time");
+        if (r < 0) /* unless it was lost meanwhile, for a reason that is known better */
+                conn_lost(amqp, r, "%s", cel_ctx_error_text(ctx, r));
+        else
+                open_up(amqp);
+        return r;
+}
+
+void conn_leave(cel_ctx *ctx, cel__amqp *amqp, bool politely)
+{
+        if (amqp->stream && politely) {
+                amqp_connection_close_t close = {.reply_code = 200, .reply_text = amqp_cstring_bytes("")};
+                CEL_WITHIN_MS(ctx, GOODBYE_MS);
+
+                conn_enter(amqp, CONN_CLOSING);
+                conn_request(ctx, amqp, &amqp->expected, 0, AMQP_CONNECTION_CLOSE_METHOD, &close,
+                             AMQP_CONNECTION_CLOSE_OK_METHOD);
+        }
+        pthread_mutex_lock(&amqp->mutex);
+        conn_flush_locked(amqp); /* acknowledgements, mostly; as far as the socket takes them */
+        pthread_mutex_unlock(&amqp->mutex);
+        conn_lost(amqp, CEL_ECLOSED, "the transport is closed");
+        conn_enter(amqp, CONN_GONE);
+        for (unsigned i = 1; i <= amqp->channels_n; i++)
+                channel_abandon_chores(amqp->channels[i]);
 }

@@ -12,7 +12,6 @@
  * run for so long. The guardian runs while a handler holds the loop, and stands still with a process or machine that is frozen. */
 #include "amqp/connection.h"
 #include "rt/clock.h"
-#include "rt/runtime.h"
 
 #include <celadon/log.h>
 #include <poll.h>
@@ -23,14 +22,8 @@ static int64_t period_ns(const cel__amqp *amqp)
         return (int64_t)amqp->heartbeat_s * CEL_NS_PER_S / 2;
 }
 
-/* May the guardian heartbeat on behalf of a busy loop? */
-static bool loop_is_trusted(const cel__amqp *amqp, int64_t busy_ms)
-{
-        return busy_ms < cel__runtime_wedge_ms_max(amqp->runtime);
-}
-
 /* A heartbeat is due. With the mutex held. */
-static void send_locked(cel__amqp *amqp)
+static void send_heartbeat_locked(cel__amqp *amqp)
 {
         /* Bytes that the loop has no time to send are as good as a heartbeat. */
         if (cel__buf_used(&amqp->out) == 0)
@@ -73,11 +66,12 @@ const char *heartbeat_missed_locked(cel__amqp *amqp)
         return amqp->missed;
 }
 
-static cel_time on_due(cel__ward *ward, cel_time now)
+static cel_time on_heartbeat_due(cel__ward *ward, cel_time now)
 {
         cel__amqp *amqp = cel__container(ward, cel__amqp, ward);
         int64_t period = period_ns(amqp), busy_ms = cel__loop_busy_ms(amqp->loop, now);
-        bool trusted = loop_is_trusted(amqp, busy_ms), news = false;
+        /* May the guardian heartbeat on behalf of a busy loop? */
+        bool trusted = busy_ms < cel__runtime_wedge_ms_max(amqp->runtime), news = false;
 
         pthread_mutex_lock(&amqp->mutex);
         cel_time next = {amqp->written_at.ns + period};
@@ -87,7 +81,7 @@ static cel_time on_due(cel__ward *ward, cel_time now)
         if (next.ns <= now.ns) {
                 next.ns = now.ns + period;
                 if (trusted && !missed)
-                        send_locked(amqp);
+                        send_heartbeat_locked(amqp);
                 news = !trusted && !amqp->wedge_told;
                 amqp->wedge_told |= news;
         }
@@ -110,7 +104,7 @@ int heartbeat_start(cel__amqp *amqp)
         pthread_mutex_lock(&amqp->mutex);
         amqp->guarded_at = cel__clock_with_sleep(cel__runtime_clock(amqp->runtime));
         pthread_mutex_unlock(&amqp->mutex);
-        amqp->ward.on_due = on_due;
+        amqp->ward.on_due = on_heartbeat_due;
         amqp->ward.due = (cel_time){amqp->written_at.ns + period_ns(amqp)};
         int r = cel__guardian_watch(cel__runtime_guardian(amqp->runtime), &amqp->ward);
         amqp->warded = r >= 0;

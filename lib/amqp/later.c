@@ -13,7 +13,6 @@
  * sent, the connection is not watched, but read after LATER_MS; unless somebody waits for an answer on it, or there are CONFIRMATIONS_MAX to
  * come: a busy process is awake anyway, and each confirmation holds a task. */
 #include "amqp/connection.h"
-#include "rt/runtime.h"
 
 enum { LATER_MS = 10, ACKS_MAX = 64, ACKS_BYTES_MAX = 1024 * 1024, CONFIRMATIONS_MAX = 16 };
 
@@ -25,9 +24,9 @@ static unsigned acks_max(const cel__amqp_channel *channel)
         return channel->options.prefetch == 0 || half > ACKS_MAX ? ACKS_MAX : half;
 }
 
-static bool set_timer(cel__amqp *amqp)
+static bool set_later_timer(cel__amqp *amqp)
 {
-        cel_time at = cel_time_add_ms(cel_clock_now(cel__runtime_clock(amqp->runtime)), LATER_MS);
+        cel_time at = cel_time_add_ms(conn_now(amqp), LATER_MS);
 
         return cel__timer_is_set(&amqp->later) || cel__timer_set(&amqp->loop->timers, &amqp->later, at) >= 0;
 }
@@ -39,7 +38,7 @@ bool later_ack_locked(cel__amqp_channel *channel)
         if (!channel->options.acks_may_wait || !cel__loop_is_here(amqp->loop) ||
             amqp->read_at.ns >= cel_time_add_ms(channel->acked_at, LATER_MS).ns ||
             ++channel->held_n >= acks_max(channel) || channel->held_bytes >= ACKS_BYTES_MAX ||
-            !set_timer(amqp))
+            !set_later_timer(amqp))
                 return false;
         if (cel__list_empty(&channel->acking))
                 cel__list_append(&amqp->acking_later, &channel->acking);
@@ -54,14 +53,12 @@ bool later_reads_locked(cel__amqp *amqp)
         if (amqp->awaited_n > 0 || amqp->unhurried_n >= CONFIRMATIONS_MAX)
                 amqp->reads_later = false;
         else if (sent && !cel__timer_is_set(&amqp->later))
-                amqp->reads_later = set_timer(amqp);
+                amqp->reads_later = set_later_timer(amqp);
         return amqp->reads_later;
 }
 
-static void on_due(cel__timer *timer)
+bool later_release(cel__amqp *amqp)
 {
-        cel__amqp *amqp = cel__container(timer, cel__amqp, later);
-
         pthread_mutex_lock(&amqp->mutex);
         bool unread = amqp->reads_later;
         amqp->reads_later = false;
@@ -69,15 +66,7 @@ static void on_due(cel__timer *timer)
                 conn_flush_later_locked(amqp);
         cel__list_move(&amqp->acking_later, &amqp->acking);
         pthread_mutex_unlock(&amqp->mutex);
-        if (unread)
-                conn_read(amqp);
-}
-
-void later_init(cel__amqp *amqp)
-{
-        cel__timer_init(&amqp->later, on_due);
-        cel__list_init(&amqp->acking);
-        cel__list_init(&amqp->acking_later);
+        return unread;
 }
 
 void later_stop(cel__amqp *amqp)

@@ -59,7 +59,7 @@ static bool take_replies(world *w, unsigned n)
 
 static void tell_broker(world *w)
 {
-        CHECK_INT(consume_put_acks_locked(&w->channel), 0);
+        CHECK_INT(channel_put_acks_locked(&w->channel), 0);
 }
 
 TEST(acknowledgements_wait_for_others_but_not_for_long)

@@ -2,103 +2,10 @@
  *
  * The life of a connection, for those who use it. */
 #include "amqp/connection.h"
-#include "base/assert.h"
-#include "rt/runtime.h"
 #include "rt/task.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-
-static int conn_new(cel_ctx *ctx, const cel__amqp_options *options, cel__amqp **ret_amqp)
-{
-        cel__amqp *amqp = calloc(1, sizeof(*amqp));
-
-        if (!amqp)
-                return CEL_ENOMEM;
-        if (cel_channel_new(1, 1, &amqp->attention) < 0) {
-                free(amqp);
-                return CEL_ENOMEM;
-        }
-        amqp->runtime = cel_ctx_runtime(ctx);
-        amqp->loop = ctx->loop;
-        atomic_init(&amqp->refs, 1);
-        amqp->url = options->url;
-        amqp->read_url = options->read_url;
-        amqp->read_url_arg = options->arg;
-        snprintf(amqp->name, sizeof(amqp->name), "%s", options->name);
-        snprintf(amqp->failure_text, sizeof(amqp->failure_text), "%s has not answered yet",
-                 amqp->url->hosts_n > 0 && *amqp->url->hosts->name ? amqp->url->hosts->name : "localhost");
-        amqp->login = options->login;
-        amqp->heartbeat_s_wanted = options->heartbeat_s;
-        amqp->body_bytes_max = options->body_bytes_max;
-        amqp->brief = options->beside;
-        retry_init(&amqp->retry, &options->retry, amqp->url->hosts_n);
-        if (options->beside)
-                retry_begin_beside(&amqp->retry, &options->beside->retry);
-        cel__list_init(&amqp->publishers);
-        cel__list_init(&amqp->restless);
-        cel__table_init(amqp->by_queue);
-        conn_init_io(amqp);
-        pthread_mutex_init(&amqp->mutex, NULL);
-        *ret_amqp = amqp;
-        return 0;
-}
-
-int conn_new_beside(cel_ctx *ctx, const cel__amqp *amqp, cel__amqp **ret_amqp)
-{
-        cel__amqp_options options = {.url = cel__url_ref(amqp->url),
-                                     .name = amqp->name,
-                                     .login = amqp->login,
-                                     .heartbeat_s = amqp->heartbeat_s_wanted,
-                                     .body_bytes_max = amqp->body_bytes_max,
-                                     .beside = amqp};
-        int r = conn_new(ctx, &options, ret_amqp);
-
-        if (r < 0)
-                cel__url_free(options.url);
-        else if (amqp->tls)
-                (*ret_amqp)->tls = cel_tls_ref(amqp->tls);
-        return r;
-}
-
-static void conn_free(cel__amqp *amqp)
-{
-        cel_assert(!amqp->stream && cel__list_empty(&amqp->publishers));
-        for (unsigned i = 1; i <= amqp->channels_n; i++)
-                channel_free(amqp->channels[i]);
-        conn_fini_io(amqp);
-        cel_task_unref(amqp->supervisor);
-        cel_channel_unref(amqp->attention);
-        cel_tls_unref(amqp->tls);
-        cel__url_free(amqp->url);
-        pthread_mutex_destroy(&amqp->mutex);
-        free(amqp);
-}
-
-cel__amqp *cel__amqp_ref(cel__amqp *amqp)
-{
-        atomic_fetch_add(&amqp->refs, 1);
-        return amqp;
-}
-
-static void deliver_last_unref(cel__mail *mail)
-{
-        conn_free(cel__container(mail, cel__amqp, rouse));
-}
-
-cel__amqp *cel__amqp_unref(cel__amqp *amqp)
-{
-        if (!amqp || atomic_fetch_sub(&amqp->refs, 1) > 1)
-                return NULL;
-        if (cel__loop_is_here(amqp->loop)) {
-                conn_free(amqp);
-        } else { /* what it holds is the loop's; the letter is free, for it would hold a reference */
-                amqp->rouse.deliver = deliver_last_unref;
-                cel__loop_send(amqp->loop, &amqp->rouse);
-        }
-        return NULL;
-}
 
 int cel__amqp_open(cel_ctx *ctx, const cel__amqp_options *options, cel__amqp **ret_amqp)
 {
@@ -107,10 +14,8 @@ int cel__amqp_open(cel_ctx *ctx, const cel__amqp_options *options, cel__amqp **r
         cel__amqp *amqp;
         int r = conn_new(ctx, options, &amqp);
 
-        if (r < 0) {
-                cel__url_free(options->url);
+        if (r < 0)
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
-        }
         if (options->tls)
                 r = cel_tls_new(ctx, &tls, &amqp->tls);
         if (r >= 0) {
@@ -172,24 +77,22 @@ static int up_outcome_locked(const cel__amqp *amqp, const patience *p, char text
         return 0;
 }
 
-static int await_up(cel_ctx *ctx, cel__amqp *amqp, const patience *p)
+static int await_up(cel_ctx *ctx, cel__amqp *amqp, patience *p)
 {
         enum { STOPPED = 1 };
+        char text[ERROR_TEXT_BYTES];
+        int r = 0, outcome = 0;
 
-        for (;;) {
+        cel__amqp_ref(amqp);
+        pthread_mutex_lock(&amqp->mutex);
+        p->failed_before = amqp->attempts_failed;
+        while (r == 0 && (outcome = up_outcome_locked(amqp, p, text)) == 0) {
                 cel__wait wait;
                 cel__waiter waiter = {.wait = &wait}, stopper;
-                char text[ERROR_TEXT_BYTES];
 
-                pthread_mutex_lock(&amqp->mutex);
-                int r = up_outcome_locked(amqp, p, text);
                 cel__wait_begin(&wait, ctx, "connection");
-                if (r == 0)
-                        cel__list_append(&amqp->publishers, &waiter.node);
+                cel__list_append(&amqp->publishers, &waiter.node);
                 pthread_mutex_unlock(&amqp->mutex);
-                if (r != 0)
-                        return r < 0 ? cel_fail(ctx, r, "%s", text) : 0;
-
                 if (p->stop && !cel__future_enlist(p->stop, &stopper, &wait, STOPPED))
                         cel__wait_finish(&wait, STOPPED);
                 r = cel__wait_block(&wait);
@@ -197,12 +100,16 @@ static int await_up(cel_ctx *ctx, cel__amqp *amqp, const patience *p)
                         cel__future_delist(p->stop, &stopper);
                 pthread_mutex_lock(&amqp->mutex);
                 cel__list_remove(&waiter.node);
-                pthread_mutex_unlock(&amqp->mutex);
-                if (r == STOPPED)
-                        return cel_fail(ctx, CEL_ECANCELED, "asked to stop while the broker was away");
-                if (r < 0)
-                        return r == CEL_ETIMEDOUT ? cel__amqp_timed_out(ctx, amqp) : r;
         }
+        pthread_mutex_unlock(&amqp->mutex);
+        if (outcome < 0)
+                r = cel_fail(ctx, outcome, "%s", text);
+        else if (r == STOPPED)
+                r = cel_fail(ctx, CEL_ECANCELED, "asked to stop while the broker was away");
+        else if (r == CEL_ETIMEDOUT)
+                cel__amqp_timed_out(ctx, amqp);
+        cel__amqp_unref(amqp);
+        return r;
 }
 
 /* Who begins to wait after the program was asked to stop has something to finish, and goes on. */
@@ -215,31 +122,17 @@ static cel_future *stop_of(const cel__amqp *amqp)
 
 int cel__amqp_ready(cel_ctx *ctx, cel__amqp *amqp)
 {
-        cel__amqp_ref(amqp);
-        int r = await_up(ctx, amqp, &(patience){.refusal_ends = true, .stop = stop_of(amqp)});
-        cel__amqp_unref(amqp);
-        return r;
+        return await_up(ctx, amqp, &(patience){.refusal_ends = true, .stop = stop_of(amqp)});
 }
 
 int cel__amqp_await_up(cel_ctx *ctx, cel__amqp *amqp, unsigned *attempts)
 {
-        patience p = {.attempts = attempts};
-
-        cel__amqp_ref(amqp);
-        pthread_mutex_lock(&amqp->mutex);
-        p.failed_before = amqp->attempts_failed;
-        pthread_mutex_unlock(&amqp->mutex);
-        int r = await_up(ctx, amqp, &p);
-        cel__amqp_unref(amqp);
-        return r;
+        return await_up(ctx, amqp, &(patience){.attempts = attempts});
 }
 
 int cel__amqp_await_up_to_consume(cel_ctx *ctx, cel__amqp *amqp, bool outlasts_stop)
 {
-        cel__amqp_ref(amqp);
-        int r = await_up(ctx, amqp, &(patience){.stop = outlasts_stop ? NULL : stop_of(amqp)});
-        cel__amqp_unref(amqp);
-        return r;
+        return await_up(ctx, amqp, &(patience){.stop = outlasts_stop ? NULL : stop_of(amqp)});
 }
 
 bool cel__amqp_is_settling(cel__amqp *amqp, int64_t ms)
@@ -247,8 +140,7 @@ bool cel__amqp_is_settling(cel__amqp *amqp, int64_t ms)
         pthread_mutex_lock(&amqp->mutex);
         cel_time again_at = amqp->up_again_at;
         pthread_mutex_unlock(&amqp->mutex);
-        return again_at.ns != 0 &&
-               cel_clock_now(cel__runtime_clock(amqp->runtime)).ns < cel_time_add_ms(again_at, ms).ns;
+        return again_at.ns != 0 && conn_now(amqp).ns < cel_time_add_ms(again_at, ms).ns;
 }
 
 cel_transport_stats cel__amqp_get_stats(cel__amqp *amqp)

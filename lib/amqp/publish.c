@@ -19,7 +19,6 @@
 enum {
         LEFT_MAX = 4096,
         ALONE_MS = 10000, /* those who sent what may have been refused send it again by then */
-        ALARM_MS = 3000, /* RabbitMQ looks at its memory every 2.5 s, so that a short alarm is over by then */
 };
 
 int publish_init(cel__amqp_channel *channel)
@@ -32,27 +31,11 @@ int publish_init(cel__amqp_channel *channel)
         return 0;
 }
 
-static cel_time now_of(const cel__amqp *amqp)
-{
-        return cel_clock_now(cel__runtime_clock(amqp->runtime));
-}
-
 /* --- Outcomes --------------------------------------------------------------------------------- */
 
 static confirm *of_node(cel__list *node)
 {
         return cel__container(node, confirm, node);
-}
-
-static confirm *find(const cel__amqp_channel *channel, uint64_t tag)
-{
-        cel__list_for_each (node, cel__table_at(channel->confirms->by_tag, tag)) {
-                confirm *c = cel__container(node, confirm, by_tag);
-
-                if (c->tag == tag)
-                        return c;
-        }
-        return NULL;
 }
 
 static void take_out_locked(cel__amqp_channel *channel, confirm *c)
@@ -63,7 +46,7 @@ static void take_out_locked(cel__amqp_channel *channel, confirm *c)
         cel__list_remove(&c->by_tag);
 }
 
-static void forget_locked(cel__amqp_channel *channel, confirm *c)
+static void forget_confirm_locked(cel__amqp_channel *channel, confirm *c)
 {
         if (c->later)
                 channel->amqp->unhurried_n--;
@@ -73,9 +56,9 @@ static void forget_locked(cel__amqp_channel *channel, confirm *c)
         c->tag = 0;
 }
 
-static void settle_locked(cel__amqp_channel *channel, confirm *c, int outcome)
+static void settle_confirm_locked(cel__amqp_channel *channel, confirm *c, int outcome)
 {
-        forget_locked(channel, c);
+        forget_confirm_locked(channel, c);
         if (c->wait) {
                 cel__wait_finish(c->wait, outcome == 0 && c->returned ? CEL_EUNROUTABLE : outcome);
         } else {
@@ -84,25 +67,24 @@ static void settle_locked(cel__amqp_channel *channel, confirm *c, int outcome)
         }
 }
 
-static void settle_up_to_locked(cel__amqp_channel *channel, uint64_t tag, int outcome)
-{
-        cel__list_for_each (node, &channel->unconfirmed) {
-                if (of_node(node)->tag > tag)
-                        return;
-                settle_locked(channel, of_node(node), outcome);
-        }
-}
-
 void publish_on_ack_locked(cel__amqp_channel *channel, uint64_t tag, bool multiple, int outcome)
 {
-        confirm *c;
-
         if (!channel->confirms || tag >= channel->tag_next)
                 return; /* an answer to nothing we sent */
-        if (multiple)
-                settle_up_to_locked(channel, tag, outcome);
-        else if ((c = find(channel, tag)))
-                settle_locked(channel, c, outcome);
+        if (multiple) {
+                while (!cel__list_empty(&channel->unconfirmed) &&
+                       of_node(channel->unconfirmed.next)->tag <= tag)
+                        settle_confirm_locked(channel, of_node(channel->unconfirmed.next), outcome);
+        } else {
+                cel__list_for_each (node, cel__table_at(channel->confirms->by_tag, tag)) {
+                        confirm *c = cel__container(node, confirm, by_tag);
+
+                        if (c->tag == tag) {
+                                settle_confirm_locked(channel, c, outcome);
+                                break;
+                        }
+                }
+        }
         if (!cel__list_empty(&channel->amqp->publishers))
                 conn_wake_publishers_locked(channel->amqp);
 }
@@ -184,14 +166,6 @@ static uint64_t find_refused(cel__amqp_channel *channel, const char *text)
         return open == 1 ? last : channel->tag_next;
 }
 
-/* The broker does nothing with what comes behind the message that it refused, so that can be sent again. */
-static int outcome_of(const confirm *c, uint64_t refused, int code, const char *text)
-{
-        if (c->tag == refused || (c->tag > refused && is_named(c, text)))
-                return code;
-        return c->tag > refused ? CEL_EAGAIN : CEL_EUNKNOWN;
-}
-
 void publish_fail_all_locked(cel__amqp_channel *channel, int code, const char *text)
 {
         if (cel__list_empty(&channel->unconfirmed))
@@ -204,41 +178,24 @@ void publish_fail_all_locked(cel__amqp_channel *channel, int code, const char *t
         }
         cel__list_for_each (node, &channel->unconfirmed) {
                 confirm *c = of_node(node);
+                int outcome = c->tag < refused ? CEL_EUNKNOWN : code;
 
+                /* The broker does nothing with what comes behind the message that it refused, so that can be sent again. */
+                if (c->tag > refused && !is_named(c, text))
+                        outcome = CEL_EAGAIN;
                 if (c->wait)
                         snprintf(c->why, ERROR_TEXT_BYTES, "%s", text);
-                settle_locked(channel, c, outcome_of(c, refused, code, text));
+                settle_confirm_locked(channel, c, outcome);
         }
         if (code != CEL_EUNKNOWN) /* one at a time, until it is known which one is refused */
                 channel->alone_until = refused == channel->tag_next
-                                               ? cel_time_add_ms(now_of(channel->amqp), ALONE_MS)
+                                               ? cel_time_add_ms(conn_now(channel->amqp), ALONE_MS)
                                                : (cel_time){0};
 }
 
 /* --- Alarms ----------------------------------------------------------------------------------- */
 
-void publish_watch_alarm_locked(cel__amqp *amqp, bool blocked)
-{
-        cel__timers *timers = &amqp->loop->timers;
-
-        amqp->stuck = false;
-        if (blocked)
-                cel__timer_set(timers, &amqp->alarm, cel_time_add_ms(now_of(amqp), ALARM_MS));
-        else
-                cel__timer_unset(timers, &amqp->alarm);
-}
-
-/* The broker may take the message later, so its answer is still expected. */
-static void give_up_calls_locked(cel__amqp_channel *channel)
-{
-        cel__list_for_each (node, &channel->unconfirmed) {
-                const confirm *c = of_node(node);
-
-                if (c->wait && c->call)
-                        cel__wait_finish(c->wait, CEL_EFULL);
-        }
-}
-
+/* Calls give up. The broker may take their messages later, so its answers are still expected. */
 void publish_on_alarm(cel__timer *alarm)
 {
         cel__amqp *amqp = cel__container(alarm, cel__amqp, alarm);
@@ -246,7 +203,9 @@ void publish_on_alarm(cel__timer *alarm)
         pthread_mutex_lock(&amqp->mutex);
         amqp->stuck = true;
         for (unsigned i = 1; i <= amqp->channels_n; i++)
-                give_up_calls_locked(amqp->channels[i]);
+                cel__list_for_each (node, &amqp->channels[i]->unconfirmed)
+                        if (of_node(node)->wait && of_node(node)->call)
+                                cel__wait_finish(of_node(node)->wait, CEL_EFULL);
         conn_wake_publishers_locked(amqp);
         pthread_mutex_unlock(&amqp->mutex);
 }
@@ -271,7 +230,7 @@ static bool may_publish_locked(cel__amqp_channel *channel)
         return amqp->state == CONN_OPEN && channel->open && !channel->held &&
                cel__buf_used(&amqp->out) < OUT_BYTES_SOFT &&
                (channel->alone_until.ns == 0 || cel__list_empty(&channel->unconfirmed) ||
-                now_of(amqp).ns >= channel->alone_until.ns);
+                conn_now(amqp).ns >= channel->alone_until.ns);
 }
 
 /* Wait until it may be different. With the mutex held on entry and exit; it is released meanwhile. */
@@ -280,17 +239,6 @@ static int await_change_locked(cel_ctx *ctx, cel__amqp *amqp)
         cel__waiter waiter = {0};
 
         return cel__waiters_wait_locked(&amqp->publishers, &waiter, ctx, &amqp->mutex, "publish");
-}
-
-/* The same, but those who go one at a time also look again when that is over: the one before them may never be confirmed. */
-static int await_chance_locked(cel_ctx *ctx, const cel__amqp_channel *channel)
-{
-        int r;
-        {
-                CEL_WITHIN_MS(ctx, channel->alone_until.ns == 0 ? INT64_MAX : ALONE_MS);
-                r = await_change_locked(ctx, channel->amqp);
-        }
-        return r == CEL_ETIMEDOUT && cel_ctx_now(ctx).ns < cel_ctx_deadline(ctx).ns ? 0 : r;
 }
 
 /* Wait until publishing is possible. As await_change_locked(). */
@@ -304,7 +252,12 @@ static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, bool call
                         return CEL_ECLOSED;
                 if (call && amqp->stuck)
                         return CEL_EFULL;
-                r = await_chance_locked(ctx, channel);
+                { /* Those who go one at a time also look again when that is over: the one before them may never be confirmed. */
+                        CEL_WITHIN_MS(ctx, channel->alone_until.ns == 0 ? INT64_MAX : ALONE_MS);
+                        r = await_change_locked(ctx, channel->amqp);
+                }
+                if (r == CEL_ETIMEDOUT && cel_ctx_now(ctx).ns < cel_ctx_deadline(ctx).ns)
+                        r = 0;
         }
         return r;
 }
@@ -322,17 +275,12 @@ void publish_hold(cel_ctx *ctx, cel__amqp_channel *channel)
         pthread_mutex_unlock(&channel->amqp->mutex);
 }
 
-static bool is_too_large_locked(const cel__amqp *amqp, const cel_message *message)
-{
-        return amqp->message_bytes_max > 0 && message->body_bytes > amqp->message_bytes_max;
-}
-
 /* Append the message and expect its confirmation. */
-static int send_locked(cel__amqp_channel *channel, confirm *c)
+static int send_message_locked(cel__amqp_channel *channel, confirm *c)
 {
         cel__amqp *amqp = channel->amqp;
 
-        if (is_too_large_locked(amqp, c->message))
+        if (amqp->message_bytes_max > 0 && c->message->body_bytes > amqp->message_bytes_max)
                 return CEL_ETOOBIG;
         int r = cel__frame_put_publish(&amqp->out, channel->number, c->message, c->mandatory,
                                        amqp->frame_bytes_max);
@@ -352,12 +300,12 @@ static int send_locked(cel__amqp_channel *channel, confirm *c)
 }
 
 /* The caller leaves before the answer. Another one takes the place of `c`, and still tells the message from others. */
-static void leave_locked(cel__amqp_channel *channel, confirm *c)
+static void leave_confirm_locked(cel__amqp_channel *channel, confirm *c)
 {
         confirm *left = malloc(sizeof(*left));
 
         if (!left) {
-                forget_locked(channel, c);
+                forget_confirm_locked(channel, c);
                 return;
         }
         *left = (confirm){.tag = c->tag,
@@ -372,13 +320,13 @@ static void leave_locked(cel__amqp_channel *channel, confirm *c)
                 return;
         cel__list_for_each (node, &channel->unconfirmed)
                 if (!of_node(node)->wait) {
-                        settle_locked(channel, of_node(node), CEL_EUNKNOWN);
+                        settle_confirm_locked(channel, of_node(node), CEL_EUNKNOWN);
                         return;
                 }
 }
 
 /* The broker has refused the message; `why` is what it said. */
-static int refused(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, int r, const char *why)
+static int explain_refused(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, int r, const char *why)
 {
         cel_refusal refusal = {
                 .what = CEL_REFUSED_MESSAGE, .exchange = or_empty(message->exchange), .reason = why};
@@ -393,7 +341,7 @@ static int refused(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, in
 }
 
 /* `why` is what the broker said, or why the connection broke; "": nothing. */
-static int explain(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, int r, const char *why)
+static int explain_sent(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, int r, const char *why)
 {
         const char *exchange = or_empty(message->exchange), *key = or_empty(message->routing_key);
 
@@ -402,7 +350,7 @@ static int explain(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, in
                 return cel_fail(ctx, r, "no queue is bound to exchange \"%s\" with key \"%s\"", exchange,
                                 key);
         case CEL_ENACK:
-                return *why ? refused(ctx, amqp, message, r, why)
+                return *why ? explain_refused(ctx, amqp, message, r, why)
                             : cel_fail(ctx, r, "the broker refused a message for exchange \"%s\", key \"%s\"",
                                        exchange, key);
         case CEL_EUNKNOWN:
@@ -411,9 +359,9 @@ static int explain(cel_ctx *ctx, cel__amqp *amqp, const cel_message *message, in
         case CEL_ETIMEDOUT:
                 return cel__amqp_timed_out(ctx, amqp);
         case CEL_EFULL:
-                return *why ? refused(ctx, amqp, message, r, why) : tell_alarm(ctx, amqp, true);
+                return *why ? explain_refused(ctx, amqp, message, r, why) : tell_alarm(ctx, amqp, true);
         default:
-                return r < 0 && *why ? refused(ctx, amqp, message, r, why) : r;
+                return r < 0 && *why ? explain_refused(ctx, amqp, message, r, why) : r;
         }
 }
 
@@ -433,14 +381,14 @@ static int explain_unsent(cel_ctx *ctx, cel__amqp *amqp, const cel_message *mess
                 snprintf(why, sizeof(why),
                          "the message's headers exceed the broker's frame, or its body %d MiB",
                          OUT_BYTES_MAX / (1024 * 1024));
-                return refused(ctx, amqp, message, r, why);
+                return explain_refused(ctx, amqp, message, r, why);
         default:
                 return r;
         }
 }
 
 /* CEL_EAGAIN: it is known not to have arrived, because another message was refused before it. */
-static int publish(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *message, unsigned flags)
+static int publish_once(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *message, unsigned flags)
 {
         cel__amqp *amqp = channel->amqp;
         char why[ERROR_TEXT_BYTES] = "";
@@ -456,7 +404,7 @@ static int publish(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *
         int r = await_turn_locked(ctx, channel, c.call);
         if (r >= 0) {
                 cel__wait_begin(&wait, ctx, "confirm");
-                r = send_locked(channel, &c);
+                r = send_message_locked(channel, &c);
         }
         pthread_mutex_unlock(&amqp->mutex);
         if (r < 0)
@@ -466,9 +414,9 @@ static int publish(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *
 
         pthread_mutex_lock(&amqp->mutex);
         if (c.tag)
-                leave_locked(channel, &c);
+                leave_confirm_locked(channel, &c);
         pthread_mutex_unlock(&amqp->mutex);
-        return explain(ctx, amqp, message, r, why);
+        return explain_sent(ctx, amqp, message, r, why);
 }
 
 int cel__amqp_publish(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *message, unsigned flags)
@@ -478,7 +426,7 @@ int cel__amqp_publish(cel_ctx *ctx, cel__amqp_channel *channel, const cel_messag
         cel_assert(channel->confirms);
         int r;
         do
-                r = publish(ctx, channel, message, flags);
+                r = publish_once(ctx, channel, message, flags);
         while (r == CEL_EAGAIN);
         cel__amqp_unref(amqp);
         return r;

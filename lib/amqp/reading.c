@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Bytes in: frames are cut out of them and handed to whom they concern, on the hub. */
+ * The stream, on the hub: it is watched, written to and read. Frames are cut out of what comes, and handed to whom they concern. */
 #include "amqp/connection.h"
-#include "rt/runtime.h"
+#include "base/assert.h"
 
 #include <celadon/log.h>
 #include <stdio.h>
@@ -10,29 +10,21 @@
 
 enum { READS_IN_TURN_MAX = 32 }; /* then others have their turn */
 
-static void expectation_meet(expectation *expected, const void *method)
-{
-        if (expected->on_method)
-                expected->on_method(expected->arg, method);
-        *expected->met = true;
-        cel__wait_finish(expected->wait, 0);
-        *expected = (expectation){0};
-}
-
 /* connection.close from the broker: the farewell decides whether trying again makes sense. */
-static int on_close(cel__amqp *amqp, const amqp_connection_close_t *close)
+static int on_connection_close(cel__amqp *amqp, const amqp_connection_close_t *close)
 {
         amqp_connection_close_ok_t ok = {0};
         char reason[ERROR_TEXT_BYTES];
 
-        conn_copy_reason(reason, close->reply_text);
-        int code = conn_error_of_refusal(close->reply_code, reason);
+        refusal_copy_reason(reason, close->reply_text);
+        int code = refusal_code(close->reply_code, reason);
         const char *remedy = refusal_remedy(reason);
 
         if (conn_is_open(amqp->state) && blame_connection_close(amqp, close))
                 code = CEL_ECLOSED; /* that is no fault of the others */
         pthread_mutex_lock(&amqp->mutex);
-        if (amqp->state == CONN_GREETING && close->reply_code == 403) /* authentication_failure_close */
+        if (amqp->state == CONN_GREETING &&
+            close->reply_code == AMQP_ACCESS_REFUSED) /* authentication_failure_close */
                 code = CEL_EAUTH;
         conn_send_locked(amqp, 0, AMQP_CONNECTION_CLOSE_OK_METHOD, &ok);
         conn_flush_locked(amqp);
@@ -45,7 +37,7 @@ static int on_close(cel__amqp *amqp, const amqp_connection_close_t *close)
 static void on_blocked(cel__amqp *amqp, bool blocked, amqp_bytes_t reason)
 {
         pthread_mutex_lock(&amqp->mutex);
-        conn_copy_reason(amqp->blocked_text, reason);
+        refusal_copy_reason(amqp->blocked_text, reason);
         amqp->blocked = blocked; /* it may come before the supervisor knows that the connection is open */
         if (amqp->state == (blocked ? CONN_OPEN : CONN_BLOCKED))
                 conn_enter_locked(amqp, blocked ? CONN_BLOCKED : CONN_OPEN);
@@ -60,13 +52,9 @@ static void on_blocked(cel__amqp *amqp, bool blocked, amqp_bytes_t reason)
 
 static int on_connection_method(cel__amqp *amqp, amqp_method_number_t id, void *method)
 {
-        if (amqp->expected.wait && amqp->expected.id == id) {
-                expectation_meet(&amqp->expected, method);
-                return 0;
-        }
         switch (id) {
         case AMQP_CONNECTION_CLOSE_METHOD:
-                return on_close(amqp, method);
+                return on_connection_close(amqp, method);
         case AMQP_CONNECTION_BLOCKED_METHOD:
                 on_blocked(amqp, true, ((amqp_connection_blocked_t *)method)->reason);
                 return 0;
@@ -91,15 +79,18 @@ static int on_method_frame(cel__amqp *amqp, const cel__frame *frame)
                 conn_lost(amqp, r, "the broker sent a method that cannot be read");
                 return r;
         }
-        if (frame->channel == 0)
-                return on_connection_method(amqp, id, method);
-
         cel__amqp_channel *channel = amqp->channels[frame->channel];
-        if (channel->expected.wait && channel->expected.id == id) {
-                expectation_meet(&channel->expected, method);
-                return 0;
-        }
-        return channel_on_method(channel, id, method);
+        expectation *expected = channel ? &channel->expected : &amqp->expected;
+
+        if (!expected->wait || expected->id != id)
+                return channel ? channel_on_method(channel, id, method)
+                               : on_connection_method(amqp, id, method);
+        if (expected->on_method)
+                expected->on_method(expected->arg, method);
+        *expected->met = true;
+        cel__wait_finish(expected->wait, 0);
+        *expected = (expectation){0};
+        return 0;
 }
 
 /* Hand a frame to whom it concerns. A negative result: the connection is lost, stop reading. */
@@ -110,18 +101,18 @@ static int on_frame(cel__amqp *amqp, const cel__frame *frame)
                           frame->channel);
                 return CEL_EPROTO;
         }
-        switch (frame->type) {
-        case CEL__FRAME_METHOD:
+        if (frame->type == CEL__FRAME_METHOD)
                 return on_method_frame(amqp, frame);
-        case CEL__FRAME_HEADER:
-        case CEL__FRAME_BODY:
-                if (frame->channel != 0)
-                        return consume_on_content_frame(amqp->channels[frame->channel], frame);
-                conn_lost(amqp, CEL_EPROTO, "the broker sent content on channel 0");
-                return CEL_EPROTO;
-        default: /* a heartbeat: that it came is all it says */
-                return 0;
-        }
+        if (frame->type != CEL__FRAME_HEADER && frame->type != CEL__FRAME_BODY)
+                return 0; /* a heartbeat: that it came is all it says */
+        int r = frame->channel == 0 ? CEL_EPROTO
+                                    : consume_on_content_frame(amqp->channels[frame->channel], frame);
+        if (r < 0)
+                conn_lost(amqp, r, "%s",
+                          frame->channel == 0 ? "the broker sent content on channel 0"
+                          : r == CEL_EPROTO   ? "the broker sent a message in the wrong order of frames"
+                                              : "no memory for a message");
+        return r;
 }
 
 /* The broker sent no frame. What that means does not change by waiting, if it is its first word. */
@@ -181,7 +172,7 @@ static ssize_t read_once(cel__amqp *amqp)
         /* TLS may want to say something before it can listen. */
         amqp->read_needs = n == CEL_EAGAIN && needs == CEL__WRITABLE ? CEL__WRITABLE : 0;
         if (n > 0)
-                amqp->read_at = cel_clock_now(cel__runtime_clock(amqp->runtime));
+                amqp->read_at = conn_now(amqp);
         else if (n != CEL_EAGAIN)
                 snprintf(text, sizeof(text), "%s",
                          missed   ? missed
@@ -199,27 +190,27 @@ static ssize_t read_once(cel__amqp *amqp)
         return n;
 }
 
-static void pump(cel__amqp *amqp)
+/* Watch the stream for what reading and writing need. */
+static void conn_want_locked(cel__amqp *amqp)
 {
-        for (int i = 0; i < READS_IN_TURN_MAX; i++) {
-                ssize_t n = amqp->stream ? read_once(amqp) : CEL_ECLOSED;
-
-                if (n < 0 || (n > 0 && take_frames(amqp) < 0))
-                        return;
-                /* TLS hands out a record at a time, however much has come. */
-                if (n < READ_BYTES && !amqp->tls)
-                        return;
-                if (n == 0)
-                        return;
-        }
-        cel__loop_defer(amqp->loop, &amqp->pump); /* TLS may hold bytes that no poller knows of */
+        if (amqp->poller)
+                cel__poller_want(amqp->poller, (later_reads_locked(amqp) ? 0 : CEL__READABLE) |
+                                                       amqp->read_needs | amqp->write_needs);
 }
 
-/* Read what there is, and keep the poller in step with what reading and writing need. */
 void conn_read(cel__amqp *amqp)
 {
-        if (amqp->stream)
-                pump(amqp);
+        for (int reads = 1; amqp->stream; reads++) {
+                ssize_t n = read_once(amqp);
+
+                /* TLS hands out a record at a time, however much has come. */
+                if (n <= 0 || take_frames(amqp) < 0 || (n < READ_BYTES && !amqp->tls))
+                        break;
+                if (reads == READS_IN_TURN_MAX) { /* TLS may hold bytes that no poller knows of */
+                        cel__loop_defer(amqp->loop, &amqp->pump);
+                        break;
+                }
+        }
         if (!amqp->stream)
                 return;
         pthread_mutex_lock(&amqp->mutex);
@@ -227,7 +218,104 @@ void conn_read(cel__amqp *amqp)
         pthread_mutex_unlock(&amqp->mutex);
 }
 
-void conn_on_pump(cel__deferred *deferred)
+/* --- What the loop calls ---------------------------------------------------------------------- */
+
+/* On the loop: write, and have the poller tell when more can be written. */
+static void flush_here(cel__amqp *amqp)
+{
+        char text[CEL__STREAM_ERROR_BYTES] = "no memory for an acknowledgement";
+
+        pthread_mutex_lock(&amqp->mutex);
+        const char *missed = amqp->stream ? heartbeat_missed_locked(amqp) : NULL;
+        int r = missed                            ? CEL_ETIMEDOUT
+                : amqp->stream && amqp->unsettled ? CEL_ENOMEM
+                                                  : conn_flush_locked(amqp);
+        if (r < 0 && r != CEL_ENOMEM)
+                snprintf(text, sizeof(text), "%s", missed ? missed : amqp->stream->error);
+        else
+                conn_want_locked(amqp);
+        pthread_mutex_unlock(&amqp->mutex);
+        if (r >= 0)
+                return;
+        if (amqp->reads_later) /* what the broker has confirmed before the connection broke is not sent again */
+                conn_read(amqp);
+        conn_lost(amqp, r, "%s", text);
+}
+
+static void on_flush(cel__deferred *deferred)
+{
+        flush_here(cel__container(deferred, cel__amqp, flush));
+}
+
+static void deliver_rouse(cel__mail *mail)
+{
+        cel__amqp *amqp = cel__container(mail, cel__amqp, rouse);
+
+        atomic_store(&amqp->rouse_sent, false);
+        flush_here(amqp);
+        cel__amqp_unref(amqp);
+}
+
+static void on_ready(void *arg, int events)
+{
+        cel__amqp *amqp = arg;
+
+        /* TLS may have to read before it can write, and to write before it can read: both are tried. */
+        if ((events & CEL__WRITABLE) || amqp->tls)
+                flush_here(amqp);
+        conn_read(amqp);
+}
+
+static void on_pump(cel__deferred *deferred)
 {
         conn_read(cel__container(deferred, cel__amqp, pump));
+}
+
+static void on_later(cel__timer *timer)
+{
+        cel__amqp *amqp = cel__container(timer, cel__amqp, later);
+
+        if (later_release(amqp))
+                conn_read(amqp);
+}
+
+void conn_init_io(cel__amqp *amqp)
+{
+        cel__buf_init(&amqp->in, FRAME_BYTES_MAX + READ_BYTES);
+        cel__buf_init(&amqp->out, OUT_BYTES_MAX);
+        init_amqp_pool(&amqp->pool, 16 * 1024);
+        cel__list_init(&amqp->acking);
+        cel__list_init(&amqp->acking_later);
+        cel__list_init(&amqp->flush.node);
+        cel__list_init(&amqp->pump.node);
+        amqp->flush.run = on_flush;
+        amqp->pump.run = on_pump;
+        amqp->rouse.deliver = deliver_rouse;
+        cel__timer_init(&amqp->alarm, publish_on_alarm);
+        cel__timer_init(&amqp->later, on_later);
+}
+
+int conn_attach(cel__amqp *amqp, cel__stream *stream)
+{
+        int r = cel__poller_new(amqp->loop, stream->fd, on_ready, amqp, &amqp->poller);
+
+        if (r < 0)
+                return r;
+        cel_assert(cel__buf_used(&amqp->out) == 0);
+        pthread_mutex_lock(&amqp->mutex);
+        amqp->stream = stream;
+        amqp->read_needs = amqp->write_needs = 0;
+        amqp->missed = NULL;
+        amqp->guarded_at = (cel_time){0};
+        amqp->wedge_told = amqp->blocked = amqp->unsettled = amqp->sent_unhurried = false;
+        amqp->heartbeat_s = 0;
+        amqp->message_bytes_max = 0;
+        amqp->read_at = amqp->written_at = conn_now(amqp);
+        amqp->frame_bytes_max = CEL__FRAME_BYTES_MIN;
+        conn_want_locked(amqp);
+        if (amqp->failure == 0) /* for who waits no longer than this goes on */
+                snprintf(amqp->failure_text, sizeof(amqp->failure_text), "%s: it has not greeted yet%s",
+                         amqp->peer, PORT_REMEDY);
+        pthread_mutex_unlock(&amqp->mutex);
+        return 0;
 }

@@ -1,4 +1,6 @@
-/* SPDX-License-Identifier: Apache-2.0 */
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * What a broker refuses: our code for it, what helps, and how the caller is told. */
 #include "amqp/connection.h"
 #include "base/list.h"
 #include "rt/ctx.h"
@@ -16,6 +18,47 @@ typedef struct detail {
         cel_refusal refusal;
         char text[];
 } detail;
+
+/* --- What the broker says --------------------------------------------------------------------- */
+
+/* By reply code: AMQP section 1.3 "Constants". */
+static const int errors[] = {
+        [AMQP_CONTENT_TOO_LARGE] = CEL_ETOOBIG,
+        [AMQP_NO_ROUTE] = CEL_EUNROUTABLE,
+        [AMQP_ACCESS_REFUSED] = CEL_EACCESS,
+        [AMQP_NOT_FOUND] = CEL_ENOTFOUND,
+        [AMQP_RESOURCE_LOCKED] = CEL_EBUSY,
+        [AMQP_PRECONDITION_FAILED] = CEL_ECONFLICT,
+        [AMQP_RESOURCE_ERROR] = CEL_EFULL,
+        [AMQP_NOT_ALLOWED] = CEL_EACCESS,
+        [AMQP_NOT_IMPLEMENTED] = CEL_ENOSUPPORT,
+        [AMQP_INTERNAL_ERROR] =
+                CEL_ENACK, /* also what is switched off, such as transient queues from 4.3 on */
+};
+
+int refusal_code(unsigned reply_code, const char *reason)
+{
+        int code = reply_code < sizeof(errors) / sizeof(errors[0]) && errors[reply_code] ? errors[reply_code]
+                                                                                         : CEL_ECLOSED;
+        bool limit = strstr(reason, "limit") && strstr(reason, "is reached");
+        bool others_may_leave = code == CEL_EACCESS && !strstr(reason, "limit (0)");
+
+        return limit && (code == CEL_ECONFLICT || others_may_leave) ? CEL_EFULL : code;
+}
+
+void refusal_copy_reason(char to[ERROR_TEXT_BYTES], amqp_bytes_t text)
+{
+        const char *from = text.bytes;
+        size_t n = 0;
+
+        for (size_t i = 0; i < text.len && n < ERROR_TEXT_BYTES - 1; i++) {
+                char c = (char)(from[i] == '\n' ? ' ' : from[i]);
+
+                if (c != ' ' || (n > 0 && to[n - 1] != ' '))
+                        to[n++] = c;
+        }
+        to[n] = '\0';
+}
 
 /* --- What helps ------------------------------------------------------------------------------- */
 
@@ -102,17 +145,6 @@ const char *refusal_remedy(const char *reason)
         return NULL;
 }
 
-static void find_remedy(int code, const cel_refusal *refusal, char remedy[REMEDY_BYTES])
-{
-        const char *known = refusal_remedy(refusal->reason);
-
-        snprintf(remedy, REMEDY_BYTES, "%s", known ? known : "");
-        if (code == CEL_EACCESS && strstr(refusal->reason, "refused for user"))
-                snprintf(remedy, REMEDY_BYTES, "the user needs the right \"%s\" there (rabbitmqctl %s)",
-                         missing_right(refusal),
-                         is_about_topic(refusal) ? "set_topic_permissions" : "set_permissions");
-}
-
 /* --- How it is told --------------------------------------------------------------------------- */
 
 static void detail_free(cel__error_detail *arg)
@@ -124,19 +156,14 @@ static const char *put_text(char **to, const char *text)
 {
         const char *start = *to;
 
-        *to = stpcpy(*to, text ? text : "") + 1;
+        *to = stpcpy(*to, text) + 1;
         return start;
-}
-
-static size_t text_bytes(const char *text)
-{
-        return (text ? strlen(text) : 0) + 1;
 }
 
 static detail *detail_new(const cel_refusal *r)
 {
-        detail *d = malloc(sizeof(*d) + text_bytes(r->queue) + text_bytes(r->exchange) +
-                           text_bytes(r->reason) + text_bytes(r->remedy));
+        detail *d = malloc(sizeof(*d) + strlen(r->queue) + strlen(r->exchange) + strlen(r->reason) +
+                           strlen(r->remedy) + 4);
 
         if (!d)
                 return NULL;
@@ -150,36 +177,30 @@ static detail *detail_new(const cel_refusal *r)
         return d;
 }
 
-static const char *kind_of(const cel_refusal *refusal)
+int refusal_fail(cel_ctx *ctx, int code, const cel_refusal *refusal)
 {
-        return refusal->queue && *refusal->queue ? "queue" : "exchange";
-}
+        cel_refusal r = *refusal;
+        char remedy[REMEDY_BYTES];
 
-static void fail_with_text(cel_ctx *ctx, int code, const cel_refusal *r)
-{
-        const char *name = r->queue && *r->queue ? r->queue : r->exchange ? r->exchange : "";
-
-        if (code == CEL_ETOOBIG && r->body_bytes_max > 0 && r->body_bytes > r->body_bytes_max)
+        r.queue = or_empty(r.queue);
+        r.exchange = or_empty(r.exchange);
+        r.remedy = or_empty(refusal_remedy(r.reason));
+        if (code == CEL_EACCESS && strstr(r.reason, "refused for user")) {
+                snprintf(remedy, sizeof(remedy), "the user needs the right \"%s\" there (rabbitmqctl %s)",
+                         missing_right(&r), is_about_topic(&r) ? "set_topic_permissions" : "set_permissions");
+                r.remedy = remedy;
+        }
+        if (code == CEL_ETOOBIG && r.body_bytes_max > 0 && r.body_bytes > r.body_bytes_max)
                 cel_fail(ctx, code,
                          "the message has %" PRIu64 " bytes, and the broker takes %" PRIu64
                          " at most (its max_message_size)",
-                         r->body_bytes, r->body_bytes_max);
-        else if (r->what == CEL_REFUSED_MESSAGE)
-                cel_fail(ctx, code, "%s%s%s", r->reason, *r->remedy ? "; " : "", r->remedy);
+                         r.body_bytes, r.body_bytes_max);
+        else if (r.what == CEL_REFUSED_MESSAGE)
+                cel_fail(ctx, code, "%s%s%s", r.reason, *r.remedy ? "; " : "", r.remedy);
         else
-                cel_fail(ctx, code, "%s \"%s\": %s%s%s", kind_of(r), name, r->reason, *r->remedy ? "; " : "",
-                         r->remedy);
-}
-
-int refusal_fail(cel_ctx *ctx, int code, const cel_refusal *refusal)
-{
-        cel_refusal told = *refusal;
-        char remedy[REMEDY_BYTES];
-
-        find_remedy(code, refusal, remedy);
-        told.remedy = remedy;
-        fail_with_text(ctx, code, &told);
-        detail *d = detail_new(&told);
+                cel_fail(ctx, code, "%s \"%s\": %s%s%s", *r.queue ? "queue" : "exchange",
+                         *r.queue ? r.queue : r.exchange, r.reason, *r.remedy ? "; " : "", r.remedy);
+        detail *d = detail_new(&r);
         cel__ctx_set_error_detail(ctx, code, d ? &d->detail : NULL);
         return code;
 }

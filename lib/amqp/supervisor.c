@@ -3,7 +3,6 @@
  * The task that keeps a connection up. First connecting and reconnecting are one path, and so are first
  * declaring and restoring: the supervisor looks at what is wanted and at what is, and does the difference. */
 #include "amqp/connection.h"
-#include "base/assert.h"
 #include "base/random.h"
 
 #include <celadon/log.h>
@@ -11,9 +10,9 @@
 #include <string.h>
 
 enum {
-        CONNECT_MS = 5000,
-        HANDSHAKE_MS = 10000,
-        GOODBYE_MS = 1500,
+        PASS_TASKS_MAX = 32, /* that open channels and declare at once */
+        BARRED_MS = 600000,  /* a channel that is one too many costs the connection: not sooner again */
+        RENEW_MS = 250,      /* a channel is opened anew, but not more often than that */
         RETRY_MS_MIN = 500,
         RETRY_MS_MAX = 1500,
         RETURNED_MS_MIN = 3000, /* after a reconnect, a broker may just have lost queues: see upkeep.c */
@@ -22,135 +21,124 @@ enum {
         RESTART_MS = 10 * 1000, /* of a broker, whose ports refuse connections meanwhile */
 };
 
-static const cel__url_host no_host = {.name = "localhost"};
+/* --- Channels --------------------------------------------------------------------------------- */
 
-/* The password may have changed since the last connection. */
-static void renew_url(cel__amqp *amqp)
+/* Would a fresh channel be better? When the broker has ended a consumer, its deliveries may be somebody else's already, and from
+ * RabbitMQ 4.3 on its tag is still in use.
+ *
+ * RabbitMQ 3.8.10 to 3.12.4 looks up who leads a quorum queue once for each channel that publishes to it. If that node has
+ * just died, every message to the queue is refused on this channel until the node is back, whoever leads the queue by then. A
+ * fresh channel looks again. */
+static bool is_to_be_renewed(cel_ctx *ctx, const cel__amqp_channel *channel)
 {
-        cel__url *url = amqp->read_url ? amqp->read_url(amqp->read_url_arg) : NULL;
-
-        if (url && url->hosts_n == amqp->url->hosts_n) {
-                cel__url_free(amqp->url);
-                amqp->url = url;
-        } else {
-                cel__url_free(url);
-        }
+        return (channel->ended || channel->refuses) &&
+               cel_ctx_now(ctx).ns >= cel_time_add_ms(channel->opened_at, RENEW_MS).ns;
 }
 
-static const cel__url_host *next_host(cel__amqp *amqp)
+static int renew_channel(cel_ctx *ctx, cel__amqp_channel *channel)
 {
-        renew_url(amqp);
-        if (amqp->url->hosts_n == 0)
-                return &no_host;
-        return &amqp->url->hosts[retry_host(&amqp->retry)];
+        publish_hold(ctx, channel);
+        return channel->open ? channel_close(ctx, channel) : 0;
 }
 
-static void enter(cel__amqp *amqp, conn_state next)
+static int reconcile_closing(cel_ctx *ctx, cel__amqp_channel *channel)
 {
-        pthread_mutex_lock(&amqp->mutex);
-        conn_enter_locked(amqp, next);
-        pthread_mutex_unlock(&amqp->mutex);
-        conn_tell_state(amqp);
-}
-
-static uint16_t port_of(const cel__url_host *host)
-{
-        return host->port ? host->port : 5672; /* oslo.messaging's default, with TLS too */
-}
-
-static const char *host_name(const cel__url_host *host)
-{
-        return *host->name ? host->name : "localhost";
-}
-
-/* TCP and, if wanted, the TLS layer; its handshake comes with the first bytes. */
-static int connect_stream(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host, cel__stream **ret_stream)
-{
-        const char *name = host_name(host);
-        cel__stream *tcp, *tls;
-        CEL_WITHIN_MS(ctx, CONNECT_MS);
-
-        int r = cel__tcp_connect(ctx, name, port_of(host), &tcp);
-        if (r < 0 || !amqp->tls) {
-                if (r >= 0)
-                        *ret_stream = tcp;
-                return r;
-        }
-        r = cel__tls_stream_new(amqp->tls, name, tcp, &tls);
-        if (r < 0) {
-                cel__stream_free(tcp);
-                return cel_fail(ctx, r, "no memory for TLS");
-        }
-        *ret_stream = tls;
+        channel_abandon_chores(channel);
+        if (channel->open)
+                channel_close(ctx, channel);
+        if (!channel->amqp->stream) /* lost meanwhile; that has retired it, and it may be in use again */
+                return CEL_ECLOSED;
+        channel_retire_closing(channel);
         return 0;
 }
 
-static int greet(cel_ctx *ctx, cel__amqp *amqp, const cel__url_host *host)
+/* Did the broker close the connection because this channel was one too many? */
+static bool is_barred(cel_ctx *ctx, const cel__amqp_channel *channel)
 {
-        CEL_WITHIN_MS(ctx, HANDSHAKE_MS);
-        int r = conn_handshake(ctx, amqp, host);
-
-        if (r == CEL_ETIMEDOUT)
-                return cel_fail(ctx, r, "the broker accepted the connection but did not greet in time");
-        return r;
+        return channel->close_method == AMQP_CHANNEL_OPEN_METHOD &&
+               cel_ctx_now(ctx).ns < cel_time_add_ms(channel->opened_at, BARRED_MS).ns;
 }
 
-/* Open, or blocked right away: a broker short of memory says so behind its greeting. */
-static void open_up(cel__amqp *amqp)
+/* The broker has no number for it, or too many are open. */
+static int reconcile_surplus(cel_ctx *ctx, cel__amqp_channel *channel, bool *ret_retry)
 {
-        amqp->upset_at = cel_clock_now(cel__runtime_clock(amqp->runtime));
-        pthread_mutex_lock(&amqp->mutex);
-        conn_note_failure_locked(amqp, 0, "");
-        if (amqp->was_open) {
-                amqp->up_again_at = amqp->upset_at;
-                amqp->reconnects++;
-        }
-        amqp->was_open = true;
-        conn_enter_locked(amqp, CONN_OPEN);
-        if (amqp->blocked)
-                conn_enter_locked(amqp, CONN_BLOCKED);
-        pthread_mutex_unlock(&amqp->mutex);
-        conn_tell_state(amqp);
-}
+        char text[ERROR_TEXT_BYTES];
 
-/* Whoever waits for a few attempts only looks again. */
-static void count_failed_attempt(cel__amqp *amqp)
-{
-        pthread_mutex_lock(&amqp->mutex);
-        amqp->attempts_failed++;
-        conn_wake_publishers_locked(amqp);
-        pthread_mutex_unlock(&amqp->mutex);
-}
-
-int conn_connect(cel_ctx *ctx, cel__amqp *amqp)
-{
-        const cel__url_host *host = next_host(amqp);
-        cel__stream *stream = NULL;
-
-        snprintf(amqp->peer, sizeof(amqp->peer), "%.255s port %u", host_name(host), port_of(host));
-        enter(amqp, CONN_CONNECTING);
-        int r = connect_stream(ctx, amqp, host, &stream);
-        if (r >= 0) {
-                r = conn_attach(amqp, stream);
-                if (r < 0)
-                        cel__stream_free(stream);
-        }
-        if (r < 0) {
-                pthread_mutex_lock(&amqp->mutex);
-                conn_note_failure_locked(amqp, r, cel_ctx_error_text(ctx, r));
-                conn_enter_locked(amqp, CONN_DOWN);
-                pthread_mutex_unlock(&amqp->mutex);
-                conn_tell_state(amqp);
-                return r;
-        }
-        enter(amqp, CONN_GREETING);
-        r = greet(ctx, amqp, host);
-        if (r < 0) /* unless it was lost meanwhile, for a reason that is known better */
-                conn_lost(amqp, r, "%s", cel_ctx_error_text(ctx, r));
+        if (channel->close_method == AMQP_CHANNEL_OPEN_METHOD)
+                snprintf(text, sizeof(text), "%s", channel->close_text);
         else
-                open_up(amqp);
-        return r;
+                snprintf(text, sizeof(text), "the broker allows %u channels for each connection",
+                         channel->amqp->channel_max);
+        channel_fail_chores(ctx, channel, CEL_EFULL, text);
+        *ret_retry |= !cel__list_empty(&channel->chores);
+        return 0;
 }
+
+/* Bring one channel to what is wanted of it. CEL_ECLOSED: the connection is gone. */
+static int reconcile_channel(cel_ctx *ctx, cel__amqp_channel *channel, bool *ret_retry)
+{
+        while (channel->amqp->stream) {
+                if (cel__list_empty(&channel->restless))
+                        return 0;
+                if (channel->closing)
+                        return reconcile_closing(ctx, channel);
+                if (channel->number > channel->amqp->channel_max || is_barred(ctx, channel))
+                        return reconcile_surplus(ctx, channel, ret_retry);
+                int r = !channel->open                   ? channel_open(ctx, channel)
+                        : is_to_be_renewed(ctx, channel) ? renew_channel(ctx, channel)
+                        : channel->ended                 ? CHANNEL_IS_WAITING
+                                                         : channel_do_chore(ctx, channel, ret_retry);
+                if (r == CHANNEL_IS_SETTLED && !channel->refuses)
+                        cel__list_remove(&channel->restless);
+                *ret_retry |= channel->refuses || channel->ended;
+                if (r == CHANNEL_IS_SETTLED || r == CHANNEL_IS_WAITING)
+                        return 0;
+                if (r < 0 && r != CEL_ECLOSED)
+                        return r;
+        }
+        return CEL_ECLOSED;
+}
+
+/* A pass over all channels that are not settled. Several tasks make it together, each channel is one's: the broker works on channels
+ * side by side, and a thousand of them, one after the other, would take a thousand times a dozen round trips. */
+typedef struct pass {
+        cel__amqp *amqp;
+        uint16_t numbers[CHANNELS_MAX]; /* of these channels */
+        unsigned n, taken;              /* `taken`: somebody has looked at so many */
+        bool retry;
+} pass;
+
+static int make_pass(cel_ctx *ctx, void *arg)
+{
+        pass *p = arg;
+
+        while (p->taken < p->n) {
+                int r = reconcile_channel(ctx, p->amqp->channels[p->numbers[p->taken++]], &p->retry);
+
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
+int channels_reconcile(cel_ctx *ctx, cel__amqp *amqp, bool *ret_retry)
+{
+        pass p = {.amqp = amqp};
+        cel_scope *helpers = NULL;
+
+        cel__list_for_each (node, &amqp->restless)
+                p.numbers[p.n++] = cel__container(node, cel__amqp_channel, restless)->number;
+        if (p.n > 1 && cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &helpers) >= 0)
+                for (unsigned i = 1; i < p.n && i < PASS_TASKS_MAX; i++)
+                        if (cel_spawn(ctx, helpers, NULL, make_pass, &p, NULL) < 0)
+                                break; /* those that there are do it */
+        int r = make_pass(ctx, &p);
+        int closed = helpers ? cel_scope_close(ctx, helpers) : 0;
+        *ret_retry |= p.retry;
+        return r < 0 ? r : closed;
+}
+
+/* --- The connection --------------------------------------------------------------------------- */
 
 /* Wait until there is something to do, for at most `ms`. */
 static int await_attention(cel_ctx *ctx, cel__amqp *amqp, int64_t ms)
@@ -241,41 +229,6 @@ static void tell_down(cel_ctx *ctx, cel__amqp *amqp, cel_time down_since, char t
                 amqp->name, told);
 }
 
-static void tell_up(cel__amqp *amqp, char told[ERROR_TEXT_BYTES])
-{
-        told[0] = '\0';
-        cel_log(amqp->brief ? CEL_LOG_DEBUG : CEL_LOG_INFO, NULL, "TRANSPORT-UP", "%s: connected to %s%s",
-                amqp->name, amqp->peer, amqp->reconnects > 0 ? " again" : "");
-}
-
-static void say_goodbye(cel_ctx *ctx, cel__amqp *amqp)
-{
-        amqp_connection_close_t close = {.reply_code = 200, .reply_text = amqp_cstring_bytes("")};
-        CEL_WITHIN_MS(ctx, GOODBYE_MS);
-
-        enter(amqp, CONN_CLOSING);
-        conn_request(ctx, amqp, &amqp->expected, 0, AMQP_CONNECTION_CLOSE_METHOD, &close,
-                     AMQP_CONNECTION_CLOSE_OK_METHOD);
-}
-
-static void end_for_good(cel__amqp *amqp)
-{
-        pthread_mutex_lock(&amqp->mutex);
-        conn_flush_locked(amqp); /* acknowledgements, mostly; as far as the socket takes them */
-        pthread_mutex_unlock(&amqp->mutex);
-        conn_lost(amqp, CEL_ECLOSED, "the transport is closed");
-        enter(amqp, CONN_GONE);
-        for (unsigned i = 1; i <= amqp->channels_n; i++)
-                channel_abandon_chores(amqp->channels[i]);
-}
-
-void conn_leave(cel_ctx *ctx, cel__amqp *amqp, bool politely)
-{
-        if (amqp->stream && politely)
-                say_goodbye(ctx, amqp);
-        end_for_good(amqp);
-}
-
 int conn_supervise(cel_ctx *ctx, void *arg)
 {
         cel__amqp *amqp = arg;
@@ -288,10 +241,16 @@ int conn_supervise(cel_ctx *ctx, void *arg)
                 bool was_up = r >= 0;
                 cel_time up_since = cel_ctx_now(ctx);
 
-                if (!was_up) {
-                        count_failed_attempt(amqp);
+                if (!was_up) { /* whoever waits for a few attempts only looks again */
+                        pthread_mutex_lock(&amqp->mutex);
+                        amqp->attempts_failed++;
+                        conn_wake_publishers_locked(amqp);
+                        pthread_mutex_unlock(&amqp->mutex);
                 } else {
-                        tell_up(amqp, told);
+                        told[0] = '\0';
+                        cel_log(amqp->brief ? CEL_LOG_DEBUG : CEL_LOG_INFO, NULL, "TRANSPORT-UP",
+                                "%s: connected to %s%s", amqp->name, amqp->peer,
+                                amqp->reconnects > 0 ? " again" : "");
                         r = keep_up(ctx, amqp);
                         if (r < 0 && r != CEL_ECANCELED && !amqp->closing) /* unless it is lost already */
                                 conn_lost(amqp, r, "%s", cel_error_text(r));

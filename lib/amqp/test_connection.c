@@ -30,15 +30,12 @@ void test_connection_init(test_connection *t)
         t->amqp.body_bytes_max = 1024;
         t->amqp.channel_max = CHANNELS_MAX;
         CHECK_INT(cel_channel_new(1, 1, &t->amqp.attention), 0);
-        cel__buf_init(&t->amqp.out, OUT_BYTES_MAX);
+        conn_init_io(&t->amqp);
         cel__list_init(&t->amqp.publishers);
         cel__list_init(&t->amqp.restless);
         cel__table_init(t->amqp.by_queue);
-        cel__list_init(&t->amqp.flush.node);
         t->amqp.flush.run = leave_it;
         t->amqp.rouse.deliver = lose_it;
-        cel__timer_init(&t->amqp.alarm, publish_on_alarm);
-        later_init(&t->amqp);
         pthread_mutex_init(&t->amqp.mutex, NULL);
 }
 

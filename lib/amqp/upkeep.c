@@ -21,7 +21,6 @@
  * a delivery. */
 #include "amqp/connection.h"
 #include "base/random.h"
-#include "rt/runtime.h"
 
 #include <celadon/log.h>
 #include <string.h>
@@ -117,7 +116,9 @@ static int check_alone(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *
                 if (channel->options.on_lost && (refused || may_be_lost(c)))
                         channel->options.on_lost(channel->options.arg, c->queue);
         } else if (refused) {
-                chore_do_again(c);
+                c->retry_ms =
+                        CHORE_RETRY_MS_MIN; /* as after a failure: so its channel loses no delivery to that */
+                chore_redo(c);
                 channel_attention(channel);
         }
         return refused ? 0 : r;

@@ -3,7 +3,6 @@
  * What callers want to have declared and consumed. Each such chore is put into its channel's list, where the supervisor finds it
  * (chores.c); the caller waits for the first outcome only. */
 #include "amqp/connection.h"
-#include "base/assert.h"
 #include "base/hash.h"
 
 #include <stdio.h>
@@ -107,7 +106,8 @@ chore *chore_with_tag(const cel__amqp_channel *channel, amqp_bytes_t tag)
         return NULL;
 }
 
-void chore_schedule(chore *c)
+/* Have the chore done, done again, or undone. */
+static void chore_schedule(chore *c)
 {
         if (cel__list_empty(&c->todo) && !cel__list_empty(&c->node)) /* unless it has ended meanwhile */
                 cel__list_append(&c->channel->todo, &c->todo);
@@ -135,6 +135,51 @@ static void unwant(chore *c)
 {
         c->wanted = false;
         chore_schedule(c);
+}
+
+/* What was declared outlives its channel. Where something is consumed, it is declared again nevertheless: the channel may have been
+ * closed because the queue is gone. */
+static bool keeps_declarations(const cel__amqp_channel *channel)
+{
+        return !channel->options.on_delivery;
+}
+
+bool chore_is_done(const cel__amqp_channel *channel, const chore *c)
+{
+        bool kept = c->kind == CHORE_DECLARE && keeps_declarations(channel);
+
+        return c->wanted && c->done_in > 0 &&
+               c->done_in >= (kept ? channel->first_here : channel->incarnation);
+}
+
+/* In the order in which it was asked for. */
+void channel_schedule_chores(cel__amqp_channel *channel)
+{
+        if (keeps_declarations(channel) && channel->incarnation > channel->first_here)
+                return;
+        cel__list_for_each (node, &channel->chores) {
+                chore *c = cel__container(node, chore, node);
+
+                cel__list_remove(&c->todo);
+                chore_schedule(c);
+        }
+}
+
+const char *channel_consumer_ended(cel__amqp_channel *channel, amqp_bytes_t tag)
+{
+        chore *consumer = chore_with_tag(channel, tag), *c = NULL;
+
+        if (!consumer || !consumer->wanted)
+                return NULL;
+        pthread_mutex_lock(&channel->amqp->mutex);
+        channel->arrivals.place_known = false; /* a stream is read from where the consumer's arguments say */
+        pthread_mutex_unlock(&channel->amqp->mutex);
+        channel->amqp->upset_at = conn_now(channel->amqp);
+        chore_redo(consumer);
+        while ((c = chore_about(channel, consumer->queue, c)))
+                if (c->kind == CHORE_DECLARE)
+                        chore_redo(c);
+        return consumer->queue;
 }
 
 void channel_tell_quiet(cel__amqp_channel *channel)
@@ -387,8 +432,6 @@ void cel__amqp_delete_queue(cel__amqp_channel *channel, const char *queue)
                 }
         }
         channel_disturb(channel);
-        pthread_mutex_lock(&channel->amqp->mutex);
         if (ours && channel->open)
-                conn_send_locked(channel->amqp, channel->number, AMQP_QUEUE_DELETE_METHOD, &method);
-        pthread_mutex_unlock(&channel->amqp->mutex);
+                conn_send(channel->amqp, channel->number, AMQP_QUEUE_DELETE_METHOD, &method);
 }

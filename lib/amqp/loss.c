@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A channel or the connection goes down, and whose fault that is. A broker refuses some things by closing the whole connection: transient
+ * queues from RabbitMQ 4.3 on, a queue whose node is down.
+ *
+ * Design notes. connection.close names the kind of request, but not whose it was. Channels are restored side by side, so several
+ * may have asked at that moment. Only one of them is to fail, and the others are not to lose their connection each time it is
+ * tried again. So what is suspected is tried on another connection first; and so is what looks like a chore that was refused,
+ * because after an upgrade of the broker there may be hundreds of those. */
+#include "amqp/connection.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+void channel_down_locked(cel__amqp_channel *channel, const char *text)
+{
+        channel->open = false;
+        channel_disturb(channel);
+        arrivals_rewind(&channel->arrivals);
+        cel__list_remove(&channel->acking);
+        publish_fail_all_locked(channel, CEL_EUNKNOWN, text);
+}
+
+void channel_retire_closing(cel__amqp_channel *channel)
+{
+        if (!channel->closing)
+                return;
+        channel_abandon_chores(channel);
+        consume_forget(channel);
+        arrivals_fini(&channel->arrivals);
+        free(CEL_TAKE(channel->confirms));
+        channel->alone_until = (cel_time){0};
+        cel__list_remove(&channel->restless);
+        channel->closing = false;
+        channel->free = true;
+        channel->amqp->free_n++;
+}
+
+void conn_lost(cel__amqp *amqp, int code, const char *format, ...)
+{
+        char text[ERROR_TEXT_BYTES];
+        va_list args;
+
+        if (!amqp->stream)
+                return;
+        va_start(args, format);
+        int n = snprintf(text, sizeof(text), "%s: ", amqp->peer);
+        vsnprintf(text + n, sizeof(text) - (size_t)n, format, args);
+        va_end(args);
+        if (amqp->state == CONN_GREETING && !*amqp->version && !amqp->closing &&
+            (code == CEL_ECLOSED || code == CEL_ETIMEDOUT || code == CEL_EPROTO || code == CEL_EVERSION))
+                snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s", PORT_REMEDY);
+        heartbeat_stop(amqp);
+        later_stop(amqp);
+
+        pthread_mutex_lock(&amqp->mutex);
+        conn_note_failure_locked(amqp, code, text);
+        amqp->poller = cel__poller_free(amqp->poller);
+        amqp->stream = cel__stream_free(amqp->stream);
+        cel__buf_clear(&amqp->out, 0);
+        for (unsigned i = 1; i <= amqp->channels_n; i++) {
+                channel_down_locked(amqp->channels[i], text);
+                amqp->channels[i]->first_here = amqp->channels[i]->incarnation + 1;
+        }
+        if (amqp->state != CONN_DOWN)
+                conn_enter_locked(amqp, CONN_DOWN);
+        pthread_mutex_unlock(&amqp->mutex);
+        conn_tell_state(amqp);
+
+        cel__buf_clear(&amqp->in, 0);
+        expectation_fail(&amqp->expected);
+        for (unsigned i = 1; i <= amqp->channels_n; i++) {
+                expectation_fail(&amqp->channels[i]->expected);
+                consume_forget(amqp->channels[i]);
+                channel_end_unwanted(amqp->channels[i]);
+                channel_retire_closing(amqp->channels[i]);
+        }
+        conn_attention(amqp);
+}
+
+/* --- Whose fault ------------------------------------------------------------------------------ */
+
+/* Over a request. Method 0: the broker does not say which. RabbitMQ names none when a user has too many channels: the last one is too many
+ * then. */
+static bool blame_request(cel__amqp *amqp, unsigned reply_code, const char *reason,
+                          amqp_method_number_t method)
+{
+        cel__amqp_channel *suspect = NULL;
+        unsigned suspects = 0;
+
+        if (method == 0 && reply_code == AMQP_NOT_ALLOWED)
+                method = AMQP_CHANNEL_OPEN_METHOD;
+        for (unsigned i = 1; i <= amqp->channels_n; i++) {
+                if (!amqp->channels[i]->expected.wait || (method != 0 && amqp->channels[i]->asked != method))
+                        continue;
+                suspect = amqp->channels[i];
+                suspect->suspected = true;
+                suspects++;
+        }
+        if (suspects == 1 || (suspects > 0 && method == AMQP_CHANNEL_OPEN_METHOD)) {
+                snprintf(suspect->close_text, sizeof(suspect->close_text), "%s", reason);
+                suspect->close_code = refusal_code(reply_code, reason);
+                suspect->close_method = method;
+        }
+        return suspects > 0;
+}
+
+/* Over a message. */
+static bool blame_publish(cel__amqp *amqp, unsigned reply_code, const char *reason)
+{
+        bool found = false;
+
+        pthread_mutex_lock(&amqp->mutex);
+        for (unsigned i = 1; i <= amqp->channels_n; i++) {
+                cel__amqp_channel *channel = amqp->channels[i];
+
+                if (cel__list_empty(&channel->unconfirmed))
+                        continue;
+                publish_fail_all_locked(channel, refusal_code(reply_code, reason), reason);
+                found = true;
+        }
+        pthread_mutex_unlock(&amqp->mutex);
+        return found;
+}
+
+bool blame_connection_close(cel__amqp *amqp, const amqp_connection_close_t *close)
+{
+        amqp_method_number_t method = (amqp_method_number_t)close->class_id << 16 | close->method_id;
+        char reason[ERROR_TEXT_BYTES];
+
+        if (close->reply_code == AMQP_CONNECTION_FORCED) /* an administrator, or the broker's own end */
+                return false;
+        refusal_copy_reason(reason, close->reply_text);
+        return method == AMQP_BASIC_PUBLISH_METHOD ? blame_publish(amqp, close->reply_code, reason)
+                                                   : blame_request(amqp, close->reply_code, reason, method);
+}
