@@ -18,46 +18,15 @@
 
 #include <celadon/log.h>
 #include <stdlib.h>
-#include <string.h>
 
 enum { TURN_MESSAGES_MAX = 64 }; /* decoded in a row */
 
-/* Have it hold what it takes to handle it. Returns false if there is no room for that. */
-static bool hold_all(cel_notification_listener *listener, job *j)
-{
-        bool first = listener->running == 0 && !listener->open;
-        cel__memory_use use;
-        size_t bytes;
-
-        if (!first &&
-            listener->intake.bytes > listener->intake.bytes_max) /* some grew when they were decompressed */
-                return false;
-        if (job_measure(j, &bytes) < 0) /* which join() finds out, too */
-                return true;
-        if (!cel__memory_may_be_handled(listener->intake.memory, bytes, first, &use,
-                                        &listener->intake.for_memory)) {
-                if (cel__buf_used(&j->plain) > 0)
-                        job_undecode(j);
-                return false;
-        }
-        cel__intake_hold(&listener->intake, &j->arrival, use, bytes);
-        return true;
-}
-
-/* Give back the first message, whose body was dropped, now that there is room for it. One at a time: if all went that there is room for
- * now, most would be dropped again, and RabbitMQ drops what was given back too often. */
-static bool fetch_again(cel_notification_listener *listener, job *j)
-{
-        return !cel__timer_is_set(&listener->intake.returning) &&
-               cel__intake_fetch_again(&listener->intake, &j->arrival, j->message_bytes, NULL);
-}
-
-static job *first_pending(const cel_notification_listener *listener)
-{
-        cel__arrival *first = cel__intake_first(&listener->intake);
-
-        return first ? cel__container(first, job, arrival) : NULL;
-}
+/* What became of a job whose turn had come. */
+typedef enum fate {
+        JOB_BEGUN, /* it is in the open batch */
+        JOB_GONE,  /* it is settled, or given back */
+        JOB_LATER, /* it goes on waiting: for room, or for a batch of its own */
+} fate;
 
 /* --- Batches ---------------------------------------------------------------------------------- */
 
@@ -76,19 +45,6 @@ static void batch_give_back(cel_notification_listener *listener)
         batch_close(listener);
 }
 
-/* Open one for what came at the time of `first`. */
-static int batch_open(cel_notification_listener *listener, const job *first)
-{
-        batch *b = calloc(1, sizeof(*b) + listener->batch_size * sizeof(b->jobs[0]));
-
-        if (!b)
-                return CEL_ENOMEM;
-        b->listener = listener;
-        b->until = cel_time_add_ms(first->arrival.came, listener->batch_timeout_ms);
-        listener->open = b;
-        return 0;
-}
-
 /* Can no other message join the open batch? */
 static bool batch_is_full(const cel_notification_listener *listener)
 {
@@ -102,26 +58,19 @@ static bool batch_is_late(const cel_notification_listener *listener)
         return listener->open && listener->open->until.ns <= cel_clock_now(listener->intake.clock).ns;
 }
 
-/* Let go of what came before a reconnect: the bus delivers it again. */
-static void batch_drop_stale(const cel_notification_listener *listener, batch *b)
+/* Start the handler of the open batch. Returns false if none can be started now. */
+static bool batch_begin(cel_notification_listener *listener)
 {
+        batch *b = listener->open;
         unsigned kept = 0;
 
-        for (unsigned i = 0; i < b->n; i++) {
+        for (unsigned i = 0; i < b->n; i++) { /* the bus delivers again what came before a reconnect */
                 if (listener->driver->is_stale(&b->jobs[i]->arrival.delivery))
                         job_end(b->jobs[i], CEL_SETTLE_REQUEUE);
                 else
                         b->jobs[kept++] = b->jobs[i];
         }
         b->n = kept;
-}
-
-/* Start the handler of the open batch. Returns false if none can be started now. */
-static bool batch_begin(cel_notification_listener *listener)
-{
-        batch *b = listener->open;
-
-        batch_drop_stale(listener, b);
         if (b->n == 0) {
                 batch_close(listener);
                 return true;
@@ -138,47 +87,59 @@ static bool batch_begin(cel_notification_listener *listener)
         return true;
 }
 
-/* Who wants it, as far as that can be told now? Returns false if it is settled with that: nobody does, or it is not to be
- * found out. */
-static bool is_wanted(cel_notification_listener *listener, job *j)
+/* An open batch begins when its time has come; when there is no memory for a timer, at once. One that should have begun
+ * waits for a task to end. */
+static void watch_batch(cel_notification_listener *listener)
 {
-        j->endpoints = cel__endpoints_for(&listener->endpoints, j->notification.priority);
-        if (!is_deserializing(listener) &&
-            cel__endpoints_filter(&listener->endpoints, j->notification.message, &j->endpoints) < 0) {
-                job_end(j, CEL_SETTLE_REQUEUE);
-                return false;
-        }
-        if (j->endpoints)
-                return true;
-        if (cel__priority_find(j->notification.priority) < 0)
-                cel_warn(NULL, "NOTIFICATION-PRIORITY-UNKNOWN",
-                         "there is no priority \"%.40s\": a notification is dropped",
-                         j->notification.priority);
-        job_end(j, CEL_SETTLE_ACK);
-        return false;
+        if (!listener->open || cel__timer_is_set(&listener->window) || batch_is_full(listener) ||
+            batch_is_late(listener))
+                return;
+        if (cel__timer_set(&listener->intake.loop->timers, &listener->window, listener->open->until) < 0)
+                batch_begin(listener);
 }
 
-/* Take a pending job into the open batch, or settle it at once. Returns false if it is none for this batch. */
-static bool join(cel_notification_listener *listener, job *j)
+/* --- Jobs ------------------------------------------------------------------------------------- */
+
+static fate settle_unbegun(job *j, cel_settlement how)
 {
-        if (job_decode(j) < 0) {
-                job_end(j, CEL_SETTLE_REQUEUE);
-                return true;
-        }
+        job_end(j, how);
+        return JOB_GONE;
+}
+
+/* Take a job that has its room into the open batch, if somebody wants it, as far as that can be told now. */
+static fate join_batch(cel_notification_listener *listener, job *j)
+{
+        if (job_decode(j) < 0)
+                return settle_unbegun(j, CEL_SETTLE_REQUEUE);
         if (copies_take_handled(j)) /* another copy, while this one waited */
-                return true;
-        if (!j->valid && listener->open) /* it is handled alone */
-                return false;
-        if (j->valid && !is_wanted(listener, j))
-                return true;
-        if (!listener->open && batch_open(listener, j) < 0) {
-                job_end(j, CEL_SETTLE_REQUEUE);
-                return true;
+                return JOB_GONE;
+        if (!j->valid && listener->open) { /* it is handled alone */
+                cel__intake_hold(&listener->intake, &j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
+                return JOB_LATER;
+        }
+        if (j->valid) {
+                j->endpoints = cel__endpoints_for(&listener->endpoints, j->notification.priority);
+                if (!is_deserializing(listener) &&
+                    cel__endpoints_filter(&listener->endpoints, j->notification.message, &j->endpoints) < 0)
+                        return settle_unbegun(j, CEL_SETTLE_REQUEUE);
+                if (!j->endpoints && cel__priority_find(j->notification.priority) < 0)
+                        cel_warn(NULL, "NOTIFICATION-PRIORITY-UNKNOWN",
+                                 "there is no priority \"%.40s\": a notification is dropped",
+                                 j->notification.priority);
+                if (!j->endpoints)
+                        return settle_unbegun(j, CEL_SETTLE_ACK);
+        }
+        if (!listener->open) {
+                listener->open = calloc(1, sizeof(batch) + listener->batch_size * sizeof(job *));
+                if (!listener->open)
+                        return settle_unbegun(j, CEL_SETTLE_REQUEUE);
+                listener->open->listener = listener;
+                listener->open->until = cel_time_add_ms(j->arrival.came, listener->batch_timeout_ms);
         }
         cel__list_remove(&j->arrival.node);
         copies_begin(j);
         listener->open->jobs[listener->open->n++] = j;
-        return true;
+        return JOB_BEGUN;
 }
 
 /* The first one that has its body: what a message without one waits for may be the room of those behind it. */
@@ -193,87 +154,83 @@ static job *first_whole(const cel_notification_listener *listener)
         return NULL;
 }
 
-/* The same, if there is room for it. What came before a reconnect is let go: the bus delivers it again. */
-static bool take(cel_notification_listener *listener, job *j)
+/* The turn of the first job has come. Have it hold what it takes to handle it, and join the batch. */
+static fate begin_job(cel_notification_listener *listener, job *j)
 {
-        if (listener->driver->is_stale(&j->arrival.delivery)) {
-                job_end(j, CEL_SETTLE_REQUEUE);
-                return true;
-        }
+        cel__intake *intake = &listener->intake;
+        bool first = listener->running == 0 && !listener->open;
+        cel__memory_use use;
+        size_t bytes;
+
+        if (listener->driver->is_stale(&j->arrival.delivery)) /* the bus delivers it again */
+                return settle_unbegun(j, CEL_SETTLE_REQUEUE);
         if (!j->arrival.delivery.message) {
-                if (fetch_again(listener, j))
-                        return true;
-                j = listener->intake.in_order ? NULL : first_whole(listener);
+                /* Dropped bodies are fetched one at a time. If all went back that there is room for now, most would be dropped again,
+                 * and RabbitMQ drops what was given back too often. */
+                if (!cel__timer_is_set(&intake->returning) &&
+                    cel__intake_fetch_again(intake, &j->arrival, j->message_bytes, NULL))
+                        return JOB_GONE;
+                j = intake->in_order ? NULL : first_whole(listener);
         }
-        if (!j || !hold_all(listener, j))
-                return false;
-        if (join(listener, j))
-                return true;
-        cel__intake_hold(&listener->intake, &j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
-        return false;
+        if (!j || (!first && intake->bytes > intake->bytes_max)) /* some grew when they were decompressed */
+                return JOB_LATER;
+        if (job_measure(j, &bytes) < 0)
+                return settle_unbegun(j, CEL_SETTLE_REQUEUE);
+        if (!cel__memory_may_be_handled(intake->memory, bytes, first, &use, &intake->for_memory)) {
+                if (cel__buf_used(&j->plain) > 0)
+                        job_undecode(j);
+                return JOB_LATER;
+        }
+        cel__intake_hold(intake, &j->arrival, use, bytes);
+        return join_batch(listener, j);
+}
+
+static bool has_free_handler(const cel_notification_listener *listener)
+{
+        return listener->open || listener->running < listener->concurrency;
 }
 
 /* Begin as much as there are handlers for. What cannot join the open batch makes that begin. */
-static void begin_pending(cel_notification_listener *listener)
+static void begin_pending(cel__intake *intake)
 {
+        cel_notification_listener *listener = cel__container(intake, cel_notification_listener, intake);
+
         for (unsigned taken = 0;; taken++) {
-                job *j = first_pending(listener);
+                cel__arrival *first = intake->paused ? NULL : cel__intake_first(intake);
 
-                if (listener->intake.paused)
-                        j = NULL;
-                if ((batch_is_full(listener) || (!j && batch_is_late(listener))) && !batch_begin(listener))
-                        return;
-                if (!j || (!listener->open && listener->running >= listener->concurrency))
-                        return;
+                if ((batch_is_full(listener) || (!first && batch_is_late(listener))) &&
+                    !batch_begin(listener))
+                        break;
+                if (!first || !has_free_handler(listener))
+                        break;
                 if (taken == TURN_MESSAGES_MAX) {
-                        cel__intake_begin_soon(&listener->intake);
-                        return;
+                        cel__intake_begin_soon(intake);
+                        break;
                 }
-                if (!take(listener, j) && (!listener->open || !batch_begin(listener)))
-                        return;
+                if (begin_job(listener, cel__container(first, job, arrival)) == JOB_LATER &&
+                    (!listener->open || !batch_begin(listener)))
+                        break;
         }
-}
-
-/* An open batch begins when its time has come; when there is no memory for a timer, at once. One that should have begun
- * waits for a task to end. */
-static void watch_batch(cel_notification_listener *listener)
-{
-        if (!listener->open || cel__timer_is_set(&listener->window) || batch_is_full(listener) ||
-            batch_is_late(listener))
-                return;
-        if (cel__timer_set(&listener->intake.loop->timers, &listener->window, listener->open->until) < 0)
-                batch_begin(listener);
-}
-
-static void begin_what_is_due(cel_notification_listener *listener)
-{
-        begin_pending(listener);
         watch_batch(listener);
 }
 
 static void on_window(cel__timer *timer)
 {
-        begin_what_is_due(cel__container(timer, cel_notification_listener, window));
+        begin_pending(&cel__container(timer, cel_notification_listener, window)->intake);
 }
 
-static void begin(cel__intake *intake)
-{
-        begin_what_is_due(cel__container(intake, cel_notification_listener, intake));
-}
-
-static bool give_back(cel__arrival *arrival)
+static bool give_back_job(cel__arrival *arrival)
 {
         job_end(cel__container(arrival, job, arrival), CEL_SETTLE_REQUEUE);
         return true;
 }
 
-static bool begin_overdue(cel__arrival *arrival)
+static bool begin_overdue_job(cel__arrival *arrival)
 {
         job *j = cel__container(arrival, job, arrival);
         cel_notification_listener *listener = j->listener;
 
-        if (listener->draining || (!listener->open && listener->running >= listener->concurrency) ||
-            !take(listener, j))
+        if (listener->draining || !has_free_handler(listener) || begin_job(listener, j) == JOB_LATER)
                 return false;
         if (batch_is_full(listener))
                 batch_begin(listener);
@@ -291,15 +248,6 @@ static void refuse(cel_notification_listener *listener, const cel__delivery *del
                 cel_error(NULL, "NOTIFICATION-INVALID", "queue %s: a message is rejected unread: %s",
                           delivery->queue, delivery->refused);
         listener->driver->settle(&refused, how);
-}
-
-/* With an order, what comes behind a message that will go back goes back too: else it would be begun before that. */
-static bool is_behind_a_dropped_one(const cel_notification_listener *listener)
-{
-        const cel__list *waiting = &listener->intake.waiting;
-
-        return listener->intake.in_order && !cel__list_empty(waiting) &&
-               !cel__container(waiting->previous, cel__arrival, node)->delivery.message;
 }
 
 void pending_on_delivery(void *arg, const cel__delivery *delivery)
@@ -324,14 +272,17 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery)
                 job_end(j, CEL_SETTLE_REQUEUE);
                 return;
         }
-        if (cel__intake_has_room(&listener->intake, j->message_bytes, NULL) &&
-            (again || !is_behind_a_dropped_one(listener)))
+        /* With an order, what comes behind a message that will go back goes back too: else it would be begun before that. */
+        const cel__list *waiting = &listener->intake.waiting;
+        bool behind_dropped = listener->intake.in_order && !again && !cel__list_empty(waiting) &&
+                              !cel__container(waiting->previous, cel__arrival, node)->delivery.message;
+        if (cel__intake_has_room(&listener->intake, j->message_bytes, NULL) && !behind_dropped)
                 cel__intake_hold(&listener->intake, &j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
         else
                 cel__intake_drop_body(&listener->intake, &j->arrival);
         cel__intake_note(&listener->intake, &j->arrival);
         cel__intake_wait(&listener->intake, &j->arrival, again);
-        begin_what_is_due(listener);
+        begin_pending(&listener->intake);
         cel__intake_watch(&listener->intake);
 }
 
@@ -351,7 +302,7 @@ void cel_notification_listener_look(const cel_notification_listener *listener,
 void pending_init(cel_notification_listener *listener, cel__loop *loop)
 {
         static const cel__intake_user user = {
-                .begin = begin, .begin_overdue = begin_overdue, .give_back = give_back};
+                .begin = begin_pending, .begin_overdue = begin_overdue_job, .give_back = give_back_job};
 
         cel__intake_init(&listener->intake, &user, listener->driver, loop);
         cel__timer_init(&listener->window, on_window);
