@@ -1,8 +1,54 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "intake/intake.h"
 #include "rt/runtime.h"
+#include "wire/body.h"
 
-enum { RETURNING_MS_MAX = 1000 }; /* then somebody else has the message */
+#include <stdlib.h>
+
+enum {
+        RETURNING_MS_MAX = 1000, /* then somebody else has the message */
+        BYTES_MAX_DEFAULT = 256 << 20,
+};
+
+/* --- Arrivals --------------------------------------------------------------------------------- */
+
+void cel__arrival_init(cel__arrival *arrival, cel__intake *intake, const cel__delivery *delivery)
+{
+        *arrival = (cel__arrival){.intake = intake, .delivery = *delivery};
+        cel__list_init(&arrival->node);
+        cel__plain_init(&arrival->plain, intake ? intake->memory : NULL);
+}
+
+void *cel__intake_receive(cel__intake *intake, const cel__delivery *delivery)
+{
+        cel__intake_drop_stale(intake);
+        cel__arrival *arrival = delivery->message ? calloc(1, intake->user->arrival_bytes) : NULL;
+
+        if (!arrival) {
+                cel__delivery refused = *delivery;
+
+                if (!delivery->message)
+                        intake->user->on_unreadable(intake, delivery);
+                intake->driver->settle(&refused, delivery->message ? CEL_SETTLE_REQUEUE : CEL_SETTLE_REJECT);
+                return NULL;
+        }
+        cel__arrival_init(arrival, intake, delivery);
+        arrival->came = intake->came = cel_clock_now(intake->clock);
+        return arrival;
+}
+
+bool cel__arrival_settle(cel__arrival *arrival, cel_settlement how)
+{
+        return arrival->intake->driver->settle(&arrival->delivery, how) >= 0;
+}
+
+void cel__arrival_fini(cel__arrival *arrival)
+{
+        if (arrival->bytes > 0)
+                cel__arrival_hold(arrival, arrival->use, 0);
+        cel__list_remove(&arrival->node);
+        cel__buf_clear(&arrival->plain, 0);
+}
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
@@ -12,7 +58,7 @@ static cel_time waits_until(const cel__arrival *arrival)
 }
 
 /* Be done with what has waited too long at `now`. */
-static void give_back(cel__intake *intake, cel_time now)
+static void give_back_overdue(cel__intake *intake, cel_time now)
 {
         for (cel__arrival *first; (first = cel__intake_first(intake)) && waits_until(first).ns <= now.ns;)
                 if (!intake->paused || !intake->user->begin_overdue(first))
@@ -28,7 +74,7 @@ void cel__intake_watch(cel__intake *intake)
         cel_time due = first ? waits_until(first)
                              : cel_time_add_ms(cel_clock_now(intake->clock), CEL__INTAKE_MS_MAX);
         if (cel__timer_set(&intake->loop->timers, &intake->impatience, due) < 0)
-                give_back(intake, CEL_TIME_NEVER); /* no memory: too early is better than never */
+                give_back_overdue(intake, CEL_TIME_NEVER); /* no memory: too early is better than never */
 }
 
 static void on_impatience(cel__timer *timer)
@@ -40,13 +86,8 @@ static void on_impatience(cel__timer *timer)
             cel_time_add_ms(intake->came, CEL__INTAKE_MS_MAX).ns <= now.ns)
                 intake->driver->doubt(intake->subscription);
         cel__intake_drop_stale(intake);
-        give_back(intake, now);
+        give_back_overdue(intake, now);
         cel__intake_watch(intake);
-}
-
-void cel__intake_note(cel__intake *intake, cel__arrival *arrival)
-{
-        arrival->came = intake->came = cel_clock_now(intake->clock);
 }
 
 void cel__intake_wait(cel__intake *intake, cel__arrival *arrival, bool has_come_again)
@@ -82,8 +123,10 @@ bool cel__intake_has_room(cel__intake *intake, size_t bytes, cel__memory_use *re
                        : cel__memory_may_wait(intake->memory, bytes, first, &intake->for_memory);
 }
 
-void cel__intake_hold(cel__intake *intake, cel__arrival *arrival, cel__memory_use use, size_t bytes)
+void cel__arrival_hold(cel__arrival *arrival, cel__memory_use use, size_t bytes)
 {
+        cel__intake *intake = arrival->intake;
+
         intake->bytes += bytes - arrival->bytes;
         cel__memory_hold(intake->memory, use, bytes, 0);
         cel__memory_hold(intake->memory, arrival->use, 0, arrival->bytes);
@@ -91,16 +134,16 @@ void cel__intake_hold(cel__intake *intake, cel__arrival *arrival, cel__memory_us
         arrival->bytes = bytes;
 }
 
-void cel__intake_drop_body(cel__intake *intake, cel__arrival *arrival)
+void cel__arrival_drop_body(cel__arrival *arrival)
 {
-        intake->driver->drop_message(&arrival->delivery);
-        cel__memory_note_full(intake->memory, cel_clock_now(intake->clock));
+        arrival->intake->driver->drop_message(&arrival->delivery);
+        cel__memory_note_full(arrival->intake->memory, cel_clock_now(arrival->intake->clock));
 }
 
 static void free_kept_room(cel__intake *intake)
 {
         cel__timer_unset(&intake->loop->timers, &intake->returning);
-        cel__intake_hold(intake, &intake->kept, intake->kept.use, 0);
+        cel__arrival_hold(&intake->kept, intake->kept.use, 0);
 }
 
 bool cel__intake_fetch_again(cel__intake *intake, cel__arrival *arrival, size_t bytes, cel__memory_use *use)
@@ -111,7 +154,7 @@ bool cel__intake_fetch_again(cel__intake *intake, cel__arrival *arrival, size_t 
                 return false;
         if (intake->user->give_back(arrival) &&
             cel__timer_set(&intake->loop->timers, &intake->returning, until) >= 0)
-                cel__intake_hold(intake, &intake->kept, use ? *use : CEL__MEMORY_WAITING, bytes);
+                cel__arrival_hold(&intake->kept, use ? *use : CEL__MEMORY_WAITING, bytes);
         return true;
 }
 
@@ -155,13 +198,16 @@ static void on_free_memory(cel__memory_waiter *waiter)
 }
 
 void cel__intake_init(cel__intake *intake, const cel__intake_user *user, const cel__driver *driver,
-                      cel__loop *loop)
+                      cel__loop *loop, size_t bytes_max, cel_memory_limit *memory)
 {
         *intake = (cel__intake){.user = user,
                                 .driver = driver,
                                 .loop = loop,
                                 .clock = cel__runtime_clock(loop->runtime),
-                                .turn.run = on_turn};
+                                .turn.run = on_turn,
+                                .bytes_max = bytes_max ? bytes_max : BYTES_MAX_DEFAULT,
+                                .memory = memory,
+                                .kept.intake = intake};
         cel__list_init(&intake->waiting);
         cel__list_init(&intake->turn.node);
         cel__timer_init(&intake->impatience, on_impatience);
@@ -179,7 +225,7 @@ void cel__intake_listen(cel__intake *intake, void *subscription)
 void cel__intake_stop(cel__intake *intake)
 {
         intake->subscription = NULL;
-        give_back(intake, CEL_TIME_NEVER);
+        give_back_overdue(intake, CEL_TIME_NEVER);
         cel__timer_unset(&intake->loop->timers, &intake->impatience);
         free_kept_room(intake);
         cel__list_remove(&intake->turn.node);

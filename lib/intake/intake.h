@@ -14,6 +14,7 @@
 #ifndef CEL_INTAKE_INTAKE_H
 #define CEL_INTAKE_INTAKE_H
 
+#include "base/buf.h"
 #include "base/memory_limit.h"
 #include "driver/driver.h"
 #include "rt/loop.h"
@@ -21,20 +22,27 @@
 /* A message may wait for so long, and a subscription may bring none. */
 enum { CEL__INTAKE_MS_MAX = 5 * 60 * 1000 };
 
-/* A message, from its delivery to its settlement. */
+typedef struct cel__intake cel__intake;
+
+/* A message, from its delivery to its settlement: the first member of a listener's job, and of a server's request. */
 typedef struct cel__arrival {
-        cel__list node; /* in intake->waiting while it waits */
+        cel__list node;      /* in intake->waiting while it waits */
+        cel__intake *intake; /* borrowed; NULL: the message is only decoded */
         cel__delivery delivery;
+        cel__buf plain; /* the decompressed body, if it came compressed */
         cel_time came;
         /* The bytes that the message holds of the intake's room, and for which use. */
         size_t bytes;
         cel__memory_use use;
 } cel__arrival;
 
-typedef struct cel__intake cel__intake;
-
 /* The part of the listener, or of the server. */
 typedef struct cel__intake_user {
+        size_t arrival_bytes; /* of the struct that begins with a cel__arrival */
+
+        /* Tell the log that a message is rejected which the driver cannot read. */
+        void (*on_unreadable)(cel__intake *intake, const cel__delivery *delivery);
+
         /* Have messages begin that may. */
         void (*begin)(cel__intake *intake);
 
@@ -69,9 +77,10 @@ struct cel__intake {
         cel__arrival kept;    /* holds the room for that message */
 };
 
-/* Owns: all but `user` is borrowed. */
+/* `bytes_max` is for the bodies of this intake; 0: the default.
+ * Owns: all is borrowed. */
 void cel__intake_init(cel__intake *intake, const cel__intake_user *user, const cel__driver *driver,
-                      cel__loop *loop);
+                      cel__loop *loop, size_t bytes_max, cel_memory_limit *memory);
 
 /* Have messages begin that may, before the loop next waits. */
 void cel__intake_begin_soon(cel__intake *intake);
@@ -90,8 +99,18 @@ static inline cel__arrival *cel__intake_first(const cel__intake *intake)
                        : cel__container(intake->waiting.next, cel__arrival, node);
 }
 
-/* Note when the message came, which is now. */
-void cel__intake_note(cel__intake *intake, cel__arrival *arrival);
+/* Make an arrival of what `delivery` holds, which has come now. NULL: the message is settled already, because it cannot be read or memory is
+ * out.
+ * Owns: the result is yours, with zeros behind the arrival; free() it after cel__arrival_fini(). */
+void *cel__intake_receive(cel__intake *intake, const cel__delivery *delivery);
+
+void cel__arrival_init(cel__arrival *arrival, cel__intake *intake, const cel__delivery *delivery);
+
+/* Settle the message, once. Returns whether that was in time. */
+bool cel__arrival_settle(cel__arrival *arrival, cel_settlement how);
+
+/* Let go of the message's room and of its decompressed body. The arrival is in no list after that. */
+void cel__arrival_fini(cel__arrival *arrival);
 
 /* Let the message wait: before all others if it `has_come_again`. Have those begin that may, then call cel__intake_watch(). */
 void cel__intake_wait(cel__intake *intake, cel__arrival *arrival, bool has_come_again);
@@ -112,10 +131,10 @@ void cel__intake_swap(cel__arrival *running, cel__arrival *copy);
 bool cel__intake_has_room(cel__intake *intake, size_t bytes, cel__memory_use *ret_use);
 
 /* Have the message hold `bytes` from now on, instead of what it holds. */
-void cel__intake_hold(cel__intake *intake, cel__arrival *arrival, cel__memory_use use, size_t bytes);
+void cel__arrival_hold(cel__arrival *arrival, cel__memory_use use, size_t bytes);
 
 /* There is no room for its body. */
-void cel__intake_drop_body(cel__intake *intake, cel__arrival *arrival);
+void cel__arrival_drop_body(cel__arrival *arrival);
 
 /* Give back a message that waits without its body, if there is room now for its `bytes`, which is kept. Returns whether it is gone. */
 bool cel__intake_fetch_again(cel__intake *intake, cel__arrival *arrival, size_t bytes, cel__memory_use *use);

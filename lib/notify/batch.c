@@ -8,35 +8,6 @@
 #include <stdlib.h>
 #include <strings.h>
 
-/* While it consumes, the listener would get back at once what it gives back, and quorum queues drop what has come back too often. With an
- * order it goes back with the subscription: RabbitMQ puts what a lost channel had at its place, but what is given back message by message
- * behind all others in a quorum queue. Most come in their order. */
-static void leave_later(cel_notification_listener *listener, job *j)
-{
-        cel__list *at = listener->leaving.previous;
-
-        while (at != &listener->leaving && cel__container(at, job, arrival.node)->number > j->number)
-                at = at->previous;
-        job_undecode(j);
-        listener->driver->drop_message(&j->arrival.delivery);
-        cel__list_remove(&j->arrival.node);
-        cel__list_remove(&j->running_node);
-        cel__list_append(at->next, &j->arrival.node);
-}
-
-void job_end(job *j, cel_settlement how)
-{
-        cel_notification_listener *listener = j->listener;
-
-        copies_end(j, how);
-        cel__intake_hold(&listener->intake, &j->arrival, j->arrival.use, 0);
-        if (how == CEL_SETTLE_REQUEUE && listener->draining &&
-            (listener->intake.in_order || !listener->stopped))
-                leave_later(listener, j);
-        else
-                job_free(j, listener->driver, how);
-}
-
 /* The settlement that follows from the handler's result. */
 static cel_settlement verdict(cel_ctx *ctx, const cel_notification_listener *listener, int result)
 {

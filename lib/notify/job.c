@@ -2,36 +2,50 @@
 #include "driver/convert.h"
 #include "notify/listener.h"
 #include "rt/task.h"
-#include "wire/body.h"
 #include "wire/members.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-int job_new(cel_notification_listener *listener, const cel__delivery *delivery, job **ret_job)
+/* While it consumes, the listener would get back at once what it gives back, and quorum queues drop what has come back too often. With an
+ * order it goes back with the subscription: RabbitMQ puts what a lost channel had at its place, but what is given back message by message
+ * behind all others in a quorum queue. Most come in their order. */
+static void leave_later(cel_notification_listener *listener, job *j)
 {
-        job *j = calloc(1, sizeof(*j));
+        cel__list *at = listener->leaving.previous;
 
-        if (!j)
-                return CEL_ENOMEM;
-        cel__list_init(&j->arrival.node);
-        cel__list_init(&j->running_node);
-        cel__plain_init(&j->plain, listener->intake.memory);
-        j->listener = listener;
-        j->arrival.delivery = *delivery;
-        j->message_bytes = delivery->message->body_bytes;
-        *ret_job = j;
-        return 0;
+        while (at != &listener->leaving && cel__container(at, job, arrival.node)->number > j->number)
+                at = at->previous;
+        listener->driver->drop_message(&j->arrival.delivery);
+        cel__list_append(at->next, &j->arrival.node);
 }
 
-void job_free(job *j, const cel__driver *driver, cel_settlement how)
+void job_end(job *j, cel_settlement how)
 {
-        job_undecode(j);
-        driver->settle(&j->arrival.delivery, how);
-        cel__list_remove(&j->arrival.node);
+        cel_notification_listener *listener = j->listener;
+
+        copies_end(j, how);
         cel__list_remove(&j->running_node);
+        job_undecode(j);
+        cel__arrival_fini(&j->arrival);
+        if (how == CEL_SETTLE_REQUEUE && listener->draining &&
+            (listener->intake.in_order || !listener->stopped)) {
+                leave_later(listener, j);
+                return;
+        }
+        cel__arrival_settle(&j->arrival, how);
         free(j);
+}
+
+void jobs_leave(cel_notification_listener *listener)
+{
+        for (cel__list *node; (node = cel__list_pop(&listener->leaving));) {
+                job *j = cel__container(node, job, arrival.node);
+
+                cel__arrival_settle(&j->arrival, CEL_SETTLE_REQUEUE);
+                free(j);
+        }
 }
 
 /* --- Memory ----------------------------------------------------------------------------------- */
@@ -41,7 +55,7 @@ static size_t bytes_unparsed(const job *j)
 {
         return j->listener->intake.memory
                        ? cel__memory_for_message(j->unpacked ? j->body_bytes : j->message_bytes)
-                       : j->message_bytes + cel__buf_used(&j->plain);
+                       : j->message_bytes + cel__buf_used(&j->arrival.plain);
 }
 
 /* The message may be parsed again, which only takes room of its own if it is large. */
@@ -51,13 +65,13 @@ static void on_forget(cel__on_demand *on_demand)
         job *j = cel__container(on_demand, job, on_demand);
 
         if (j->parsed_bytes <= cel__memory_message_max(j->listener->intake.memory) / SMALL_PART)
-                cel__intake_hold(&j->listener->intake, &j->arrival, j->arrival.use, bytes_unparsed(j));
+                cel__arrival_hold(&j->arrival, j->arrival.use, bytes_unparsed(j));
 }
 
 /* --- Decoding --------------------------------------------------------------------------------- */
 
 /* Returns `error` if that says nothing about the message. */
-static int refuse(job *j, int error)
+static int mark_invalid(job *j, int error)
 {
         j->error = error;
         j->decoded = error != CEL_ENOMEM;
@@ -65,19 +79,19 @@ static int refuse(job *j, int error)
                 job_undecode(j);
         else if (!*j->why)
                 snprintf(j->why, sizeof(j->why), "%s", cel_error_text(error));
-        cel__buf_clear(&j->plain, 0);
+        cel__buf_clear(&j->arrival.plain, 0);
         return j->decoded ? 0 : error;
 }
 
-static int refuse_large(job *j)
+static int mark_too_large(job *j)
 {
         snprintf(j->why, sizeof(j->why), "it takes %zu bytes of memory, and a message may have %zu",
                  bytes_unparsed(j) + j->parsed_bytes, cel__memory_message_max(j->listener->intake.memory));
-        return refuse(j, CEL_EFULL);
+        return mark_invalid(j, CEL_EFULL);
 }
 
 /* Decompress it, if need be, and find out how much memory the rest takes. */
-static int unpack(job *j)
+static int job_unpack(job *j)
 {
         const cel_notification_listener *listener = j->listener;
         const cel_message *message = j->arrival.delivery.message;
@@ -85,22 +99,22 @@ static int unpack(job *j)
 
         if (j->unpacked || j->decoded)
                 return 0;
-        int r = cel__notification_body(message, listener->reading, &j->plain, &j->body, &j->body_bytes,
-                                       j->why, sizeof(j->why));
+        int r = cel__notification_body(message, listener->reading, &j->arrival.plain, &j->body,
+                                       &j->body_bytes, j->why, sizeof(j->why));
         if (r < 0)
-                return refuse(j, r);
+                return mark_invalid(j, r);
         j->unpacked = true;
         j->parsed_bytes = listener->intake.memory
                                   ? cel__notification_cost(listener->reading, j->body, j->body_bytes)
                                   : 0;
         j->on_demand = (cel__on_demand){.too_large = bytes_unparsed(j) + j->parsed_bytes > bytes_max,
                                         .on_forget = on_forget};
-        return bytes_unparsed(j) > bytes_max ? refuse_large(j) : 0;
+        return bytes_unparsed(j) > bytes_max ? mark_too_large(j) : 0;
 }
 
 int job_measure(job *j, size_t *ret_bytes)
 {
-        int r = unpack(j);
+        int r = job_unpack(j);
 
         *ret_bytes = bytes_unparsed(j) + (j->on_demand.too_large ? 0 : j->parsed_bytes);
         return r;
@@ -108,19 +122,19 @@ int job_measure(job *j, size_t *ret_bytes)
 
 int job_decode(job *j)
 {
-        int r = unpack(j);
+        int r = job_unpack(j);
 
         if (r < 0 || j->decoded)
                 return r;
         r = cel__notification_open(j->arrival.delivery.message, j->body, j->body_bytes, j->listener->reading,
                                    &j->on_demand, &j->envelope, &j->notification, j->why, sizeof(j->why));
         if (r < 0)
-                return r == CEL_EFULL ? refuse_large(j) : refuse(j, r);
+                return r == CEL_EFULL ? mark_too_large(j) : mark_invalid(j, r);
         j->decoded = j->valid = true;
         j->notification.job = j;
         /* The body may be large, and the job may take long: keep it only for a message of version 1, which borrows it. */
         if (j->envelope.version == 2)
-                cel__buf_clear(&j->plain, 0);
+                cel__buf_clear(&j->arrival.plain, 0);
         return 0;
 }
 
@@ -129,7 +143,7 @@ void job_undecode(job *j)
         if (j->valid)
                 cel__envelope_fini(&j->envelope);
         j->made = (json_decref(j->made), NULL);
-        cel__buf_clear(&j->plain, 0);
+        cel__buf_clear(&j->arrival.plain, 0);
         j->unpacked = j->decoded = j->valid = false;
         j->why[0] = '\0';
 }

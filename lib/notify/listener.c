@@ -14,7 +14,6 @@ enum {
         PREFETCH_MAX = 65535,
         BATCH_SIZE_MAX = 10000,
         QUEUES_MAX = 1024,
-        BYTES_MAX_DEFAULT = 256 * 1024 * 1024,
         SEEN_IDS_MAX = 10000,
         POOL_UNUSED_MS_MAX = 60 * 1000, /* of a temporary one */
 };
@@ -24,13 +23,6 @@ static int finish_work(cel_ctx *ctx, cel_notification_listener *listener)
 {
         cel_notification_listener_stop(listener);
         return cel_scope_close(ctx, listener->scope);
-}
-
-/* Give back what has waited for that. With an order it has gone back already, with the subscription. */
-static void let_leave(cel_notification_listener *listener)
-{
-        for (cel__list *node; (node = cel__list_pop(&listener->leaving));)
-                job_free(cel__container(node, job, arrival.node), listener->driver, CEL_SETTLE_REQUEUE);
 }
 
 /* --- Queues ----------------------------------------------------------------------------------- */
@@ -170,10 +162,7 @@ static int listener_new(cel_ctx *ctx, cel_transport *transport, const cel_notifi
                 listener->serializer = *o->serializer;
         read_limits(listener, o);
         cel__list_init(&listener->leaving);
-        pending_init(listener, ctx->loop);
-        listener->intake.bytes_max = o->bytes_max ? o->bytes_max : BYTES_MAX_DEFAULT;
-        listener->intake.memory = o->memory;
-        listener->intake.in_order = o->in_order;
+        pending_init(listener, ctx->loop, o);
         int r = read_endpoints(ctx, listener, o);
         if (r >= 0 && (r = cel__seen_new(SEEN_IDS_MAX, COPIES_MS_MAX, &listener->handled)) < 0)
                 r = cel_fail(ctx, r, "%s", cel_error_text(r));
@@ -301,7 +290,7 @@ int cel_notification_listener_open(cel_ctx *ctx, cel_transport *transport,
                 snprintf(text, sizeof(text), "%s", cel_ctx_error_text(ctx, r));
                 cel_scope_cancel(listener->scope);
                 finish_work(ctx, listener);
-                let_leave(listener);
+                jobs_leave(listener);
                 listener_free(listener);
                 return cel_fail(ctx, r, "%s", text);
         }
@@ -334,19 +323,14 @@ int cel_notification_listener_close(cel_ctx *ctx, cel_notification_listener *lis
         if (!listener->intake.in_order) { /* if this fails, the connection is lost, and so is intake */
                 listener->driver->stop(ctx, listener->subscription);
                 listener->stopped = true;
-                let_leave(listener);
+                jobs_leave(listener);
         }
         int r = finish_work(ctx, listener);
         delete_temporary_pool(ctx, listener);
         listener->driver->unsubscribe(listener->subscription);
-        let_leave(listener);
+        jobs_leave(listener);
         listener_free(listener);
         return r;
-}
-
-void cel_notification_listener_stop(cel_notification_listener *listener)
-{
-        pending_stop(listener);
 }
 
 void cel_notification_listener_pause(cel_notification_listener *listener)

@@ -4,15 +4,13 @@
  *
  *     listener.c    opened, paused, closed
  *     pending.c     takes deliveries, and starts handlers in their turn
- *     job.c         one message: from its bytes to what a handler sees
+ *     job.c         one message: from its bytes to what a handler sees, and its end
  *     batch.c       what happens in a handler's task
  *     copies.c      messages that the bus brings again
  *     endpoints.c   who wants which notification */
 #ifndef CEL_NOTIFY_LISTENER_H
 #define CEL_NOTIFY_LISTENER_H
 
-#include "base/buf.h"
-#include "base/memory_limit.h"
 #include "base/seen.h"
 #include "base/table.h"
 #include "intake/intake.h"
@@ -29,16 +27,15 @@ enum {
 };
 
 typedef struct cel__job {
-        uint64_t number;                     /* as it came */
         cel__arrival arrival;                /* its node is in the intake, or in listener->leaving */
+        uint64_t number;                     /* as it came */
         cel__list running_node;              /* in listener->running_by_id */
         cel_notification_listener *listener; /* borrowed */
         size_t message_bytes;                /* of the body, as it came */
         cel__endpoint_set endpoints;         /* who wants it, once that is found out */
 
-        cel__buf plain;   /* the decompressed body, if it came compressed */
         bool unpacked;    /* the following are known */
-        const void *body; /* borrowed: `plain`, or the message's */
+        const void *body; /* borrowed: arrival.plain, or the message's */
         size_t body_bytes;
         size_t parsed_bytes; /* memory that it takes to parse it; 0: nobody counts, or nobody will */
 
@@ -93,11 +90,11 @@ struct cel_notification_listener {
 
 /* --- job.c ------------------------------------------------------------------------------------ */
 
-/* Owns: *ret_job takes what `delivery` holds; it has a message. Errors: CEL_ENOMEM: `delivery` is still yours. */
-int job_new(cel_notification_listener *listener, const cel__delivery *delivery, job **ret_job);
+/* Settle a job and free it. While the listener drains, one that is given back waits for jobs_leave(). */
+void job_end(job *j, cel_settlement how);
 
-/* Settle it and free it. */
-void job_free(job *j, const cel__driver *driver, cel_settlement how);
+/* Give back what has waited for that. With an order it has gone back already, with the subscription. */
+void jobs_leave(cel_notification_listener *listener);
 
 /* How many it is to hold while it is handled.
  * Errors: CEL_ENOMEM. */
@@ -124,18 +121,13 @@ int jobs_filter(cel_ctx *ctx, job *const *jobs, unsigned n);
 
 /* --- pending.c -------------------------------------------------------------------------------- */
 
-void pending_init(cel_notification_listener *listener, cel__loop *loop);
+void pending_init(cel_notification_listener *listener, cel__loop *loop,
+                  const cel_notification_listener_options *options);
 
 /* A cel__subscription_options.on_delivery: called on the loop's hub. `arg` is the listener. */
 void pending_on_delivery(void *arg, const cel__delivery *delivery);
 
-/* Give back what no handler has begun, and from now on what comes. */
-void pending_stop(cel_notification_listener *listener);
-
 /* --- batch.c ---------------------------------------------------------------------------------- */
-
-/* Settle a job and free it. */
-void job_end(job *j, cel_settlement how);
 
 /* A handler's task; `arg` is its batch. */
 int batch_work(cel_ctx *ctx, void *arg);

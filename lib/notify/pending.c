@@ -114,7 +114,7 @@ static fate join_batch(cel_notification_listener *listener, job *j)
         if (copies_take_handled(j)) /* another copy, while this one waited */
                 return JOB_GONE;
         if (!j->valid && listener->open) { /* it is handled alone */
-                cel__intake_hold(&listener->intake, &j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
+                cel__arrival_hold(&j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
                 return JOB_LATER;
         }
         if (j->valid) {
@@ -177,11 +177,11 @@ static fate begin_job(cel_notification_listener *listener, job *j)
         if (job_measure(j, &bytes) < 0)
                 return settle_unbegun(j, CEL_SETTLE_REQUEUE);
         if (!cel__memory_may_be_handled(intake->memory, bytes, first, &use, &intake->for_memory)) {
-                if (cel__buf_used(&j->plain) > 0)
+                if (cel__buf_used(&j->arrival.plain) > 0)
                         job_undecode(j);
                 return JOB_LATER;
         }
-        cel__intake_hold(intake, &j->arrival, use, bytes);
+        cel__arrival_hold(&j->arrival, use, bytes);
         return join_batch(listener, j);
 }
 
@@ -240,30 +240,23 @@ static bool begin_overdue_job(cel__arrival *arrival)
 
 /* --- Deliveries ------------------------------------------------------------------------------- */
 
-static void refuse(cel_notification_listener *listener, const cel__delivery *delivery, cel_settlement how)
+static void on_unreadable(cel__intake *intake, const cel__delivery *delivery)
 {
-        cel__delivery refused = *delivery;
-
-        if (how == CEL_SETTLE_REJECT)
-                cel_error(NULL, "NOTIFICATION-INVALID", "queue %s: a message is rejected unread: %s",
-                          delivery->queue, delivery->refused);
-        listener->driver->settle(&refused, how);
+        (void)intake;
+        cel_error(NULL, "NOTIFICATION-INVALID", "queue %s: a message is rejected unread: %s", delivery->queue,
+                  delivery->refused);
 }
 
 void pending_on_delivery(void *arg, const cel__delivery *delivery)
 {
         cel_notification_listener *listener = arg;
-        job *j;
+        job *j = cel__intake_receive(&listener->intake, delivery);
 
-        cel__intake_drop_stale(&listener->intake);
-        if (!delivery->message) {
-                refuse(listener, delivery, CEL_SETTLE_REJECT);
+        if (!j)
                 return;
-        }
-        if (job_new(listener, delivery, &j) < 0) {
-                refuse(listener, delivery, CEL_SETTLE_REQUEUE);
-                return;
-        }
+        cel__list_init(&j->running_node);
+        j->listener = listener;
+        j->message_bytes = delivery->message->body_bytes;
         j->number = listener->came_n++;
         bool again = cel__intake_has_come_again(&listener->intake, delivery->message, j->message_bytes);
         if (copies_take(j))
@@ -277,10 +270,9 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery)
         bool behind_dropped = listener->intake.in_order && !again && !cel__list_empty(waiting) &&
                               !cel__container(waiting->previous, cel__arrival, node)->delivery.message;
         if (cel__intake_has_room(&listener->intake, j->message_bytes, NULL) && !behind_dropped)
-                cel__intake_hold(&listener->intake, &j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
+                cel__arrival_hold(&j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
         else
-                cel__intake_drop_body(&listener->intake, &j->arrival);
-        cel__intake_note(&listener->intake, &j->arrival);
+                cel__arrival_drop_body(&j->arrival);
         cel__intake_wait(&listener->intake, &j->arrival, again);
         begin_pending(&listener->intake);
         cel__intake_watch(&listener->intake);
@@ -299,17 +291,23 @@ void cel_notification_listener_look(const cel_notification_listener *listener,
 
 /* --- Its life --------------------------------------------------------------------------------- */
 
-void pending_init(cel_notification_listener *listener, cel__loop *loop)
+void pending_init(cel_notification_listener *listener, cel__loop *loop,
+                  const cel_notification_listener_options *options)
 {
-        static const cel__intake_user user = {
-                .begin = begin_pending, .begin_overdue = begin_overdue_job, .give_back = give_back_job};
+        static const cel__intake_user user = {.arrival_bytes = sizeof(job),
+                                              .on_unreadable = on_unreadable,
+                                              .begin = begin_pending,
+                                              .begin_overdue = begin_overdue_job,
+                                              .give_back = give_back_job};
 
-        cel__intake_init(&listener->intake, &user, listener->driver, loop);
+        cel__intake_init(&listener->intake, &user, listener->driver, loop, options->bytes_max,
+                         options->memory);
+        listener->intake.in_order = options->in_order;
         cel__timer_init(&listener->window, on_window);
         cel__table_init(listener->running_by_id);
 }
 
-void pending_stop(cel_notification_listener *listener)
+void cel_notification_listener_stop(cel_notification_listener *listener)
 {
         listener->draining = true;
         batch_give_back(listener);

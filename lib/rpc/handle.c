@@ -173,7 +173,8 @@ static void start_monitor(cel_ctx *ctx, cel_request *q)
 
         if (r >= 0) {
                 q->server->monitors++;
-                r = cel_spawn(ctx, q->server->scope, "rpc-monitor", monitor, request_ref(q), NULL);
+                q->refs++;
+                r = cel_spawn(ctx, q->server->scope, "rpc-monitor", monitor, q, NULL);
                 if (r < 0) {
                         q->server->monitors--;
                         request_unref(q);

@@ -2,7 +2,9 @@
  *
  * A request: its life, and what its handler sees of it. */
 #include "base/assert.h"
+#include "base/json_scan.h"
 #include "rpc/server.h"
+#include "wire/body.h"
 #include "wire/failure.h"
 
 #include <celadon/text.h>
@@ -11,14 +13,80 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { HELD_MS = 1000 }; /* most requests are settled sooner */
+enum {
+        HELD_MS = 1000, /* most requests are settled sooner */
+        FAILURE_BYTES_MAX = 16 << 20,
+};
 
 /* --- Life ------------------------------------------------------------------------------------- */
 
-cel_request *request_ref(cel_request *request)
+/* The bytes that a request counts for while it is here. */
+static size_t bytes_for(const cel_rpc_server *server, const char *body, size_t n)
 {
-        request->refs++;
-        return request;
+        return server && server->intake.memory
+                       ? cel__memory_for_message(n) + (body ? cel__json_cost(body, n) : 0)
+                       : n;
+}
+
+void request_init(cel_request *q, cel_rpc_server *server)
+{
+        const cel_message *message = q->arrival.delivery.message;
+
+        cel__list_init(&q->lane_node);
+        q->refs = 1;
+        q->server = server;
+        q->bytes = bytes_for(server, message->body, message->body_bytes);
+        q->wire.unique_id = "";
+        cel__buf_init(&q->failure, FAILURE_BYTES_MAX);
+}
+
+int request_decode(cel_request *q)
+{
+        const cel_message *message = q->arrival.delivery.message;
+        size_t n, bytes_max = cel__memory_message_max(q->server ? q->server->intake.memory : NULL);
+        const void *body;
+        int r = cel__body_plain(message, &q->arrival.plain, &body, &n, q->why, sizeof(q->why));
+
+        if (r < 0)
+                return r;
+        if (body != message->body) { /* it came compressed, and is counted anew */
+                q->bytes = bytes_for(q->server, body, n);
+                if (q->arrival.bytes > 0)
+                        cel__arrival_hold(&q->arrival, q->arrival.use, q->bytes);
+        }
+        if (q->bytes > bytes_max) {
+                snprintf(q->why, sizeof(q->why),
+                         "the request takes %zu bytes of memory, and one may have %zu", q->bytes, bytes_max);
+                cel__request_salvage(body, n, &q->envelope, &q->wire);
+                r = CEL_EFULL;
+        } else {
+                r = cel__request_open(body, n, &q->envelope, &q->wire, &q->context, q->why, sizeof(q->why));
+        }
+        q->opened = true;
+        if (r < 0)
+                return r;
+        r = cel__envelope_keep_text(&q->envelope); /* the body goes with the acknowledgement */
+        cel__buf_clear(&q->arrival.plain, 0);
+        return r;
+}
+
+int cel_request_decode(const cel_message *message, char *why, size_t why_bytes, cel_request **ret_request)
+{
+        cel_request *q = calloc(1, sizeof(*q));
+
+        if (!q)
+                return CEL_ENOMEM;
+        cel__arrival_init(&q->arrival, NULL, &(cel__delivery){.message = message});
+        request_init(q, NULL);
+        int r = request_decode(q);
+        if (r < 0) {
+                snprintf(why, why_bytes, "%s", *q->why ? q->why : cel_error_text(r));
+                request_unref(q);
+                return r;
+        }
+        q->args = cel_json_ref(q->wire.args);
+        *ret_request = q;
+        return 0;
 }
 
 /* Forget how it went. */
@@ -35,19 +103,28 @@ void request_unref(cel_request *request)
 {
         if (--request->refs > 0)
                 return;
+        bool had_room = request->arrival.bytes > 0;
         clear_outcome(request);
-        turns_free_room(request);
+        cel__arrival_fini(&request->arrival);
+        if (had_room)
+                turns_fetch_starved(request->arrival.intake);
         cel__list_remove(&request->lane_node);
         cel_future_unref(request->done);
         json_decref(request->context);
         json_decref(request->args);
         if (request->opened)
                 cel__envelope_fini(&request->envelope);
-        cel__buf_fini(&request->plain);
         cel__buf_fini(&request->failure);
         if (request->on_end)
                 request->on_end(request->on_end_arg);
         free(request);
+}
+
+cel_request *cel_request_free(cel_request *request)
+{
+        if (request)
+                request_unref(request);
+        return NULL;
 }
 
 void cel_request_on_end(cel_request *request, void (*fn)(void *arg), void *arg)
@@ -79,7 +156,7 @@ bool request_settle(cel_request *q, cel_settlement how)
         else if (how == CEL_SETTLE_REQUEUE && q->opened && *q->wire.unique_id)
                 cel__seen_remove(q->server->seen,
                                  q->wire.unique_id); /* it is to be handled when it comes again */
-        return q->server->driver->settle(&q->arrival.delivery, how) >= 0;
+        return cel__arrival_settle(&q->arrival, how);
 }
 
 void request_drop(cel_request *q, cel_settlement how)

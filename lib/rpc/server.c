@@ -25,7 +25,6 @@ enum {
         MISSING_MS_MAX = 60000,
         DRAIN_MS = 30000,
         HANG_MS = 30000, /* oslo.messaging's log_after */
-        BYTES_MAX_DEFAULT = 256 << 20,
 };
 
 void server_tell_idle(cel_rpc_server *server)
@@ -471,9 +470,7 @@ static int server_new(cel_runtime *runtime, cel_transport *transport, const cel_
         server->access_policy_arg = options->arg;
         if (options->serializer)
                 server->serializer = *options->serializer;
-        turns_init(server);
-        server->intake.bytes_max = options->bytes_max ? options->bytes_max : BYTES_MAX_DEFAULT;
-        server->intake.memory = options->memory;
+        turns_init(server, options);
         server->concurrency = options->concurrency ? options->concurrency : CONCURRENCY_DEFAULT;
         set_target(server, target);
         cel__list_init(&server->late);

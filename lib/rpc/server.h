@@ -96,8 +96,7 @@ struct cel_request {
         unsigned refs;
         size_t bytes; /* what it takes, with or without room for that */
         bool settled;
-        bool lost;      /* it was not acknowledged in time: the bus gives it to somebody else */
-        cel__buf plain; /* the decompressed body, if it came compressed */
+        bool lost; /* it was not acknowledged in time: the bus gives it to somebody else */
         cel__envelope envelope;
         bool opened;               /* there is an envelope */
         cel__request wire;         /* borrowed, from the envelope */
@@ -126,7 +125,7 @@ void server_tell_idle(cel_rpc_server *server);
 
 /* --- turns.c ---------------------------------------------------------------------------------- */
 
-void turns_init(cel_rpc_server *server);
+void turns_init(cel_rpc_server *server, const cel_rpc_server_options *options);
 
 /* For the driver. `arg` is the server. */
 void turns_on_delivery(void *arg, const cel__delivery *delivery);
@@ -137,8 +136,8 @@ void turns_resume(cel_rpc_server *server);
 /* The handler has returned: its place goes to another request. */
 void turns_leave_place(cel_request *request);
 
-/* Free the room that the request has for its bytes. */
-void turns_free_room(cel_request *request);
+/* Room has become free: give back the first request that waits without its body, if there is room for it now. */
+void turns_fetch_starved(cel__intake *intake);
 
 /* --- handle.c --------------------------------------------------------------------------------- */
 
@@ -156,7 +155,12 @@ lane *dispatch_find(cel_rpc_server *server, const cel__request *request);
 
 /* --- request.c -------------------------------------------------------------------------------- */
 
-cel_request *request_ref(cel_request *request);
+/* `q` has its arrival, and is zero beyond that. `server` is NULL for a request that is only decoded. */
+void request_init(cel_request *q, cel_rpc_server *server);
+
+/* Find out what was asked. On failure, q->why is a sentence. */
+int request_decode(cel_request *q);
+
 void request_unref(cel_request *request);
 
 /* Settle the request's message, once. Returns whether that was in time. */

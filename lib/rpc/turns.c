@@ -13,18 +13,12 @@
  * A request is acknowledged when it gets its place, before the handler runs (at most once), or, if its endpoint says
  * so, when its reply is sent (at least once). The place is free again when the handler returns: sending the reply is
  * a matter of the task alone. Only when very many replies are under way, they keep their places. */
-#include "base/json_scan.h"
 #include "rpc/server.h"
 #include "rt/task.h"
-#include "wire/body.h"
 #include "wire/expiration.h"
 
 #include <celadon/log.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-
-enum { FAILURE_BYTES_MAX = 16 << 20 };
 
 /* --- Places ----------------------------------------------------------------------------------- */
 
@@ -48,7 +42,7 @@ static void stop_waiting(cel_request *q)
 }
 
 /* Give the request a place. One that could not be read has failed before. Takes it. */
-static void begin(cel_request *q)
+static void begin_request(cel_request *q)
 {
         cel_rpc_server *server = q->server;
         lane *l = q->lane;
@@ -83,7 +77,7 @@ static void give_turns(cel_rpc_server *server)
                         continue;
                 cel_request *q = cel__container(l->waiting.next, cel_request, lane_node);
                 stop_waiting(q);
-                begin(q);
+                begin_request(q);
                 queue_lane(server, l);
         }
 }
@@ -99,7 +93,7 @@ void turns_leave_place(cel_request *q)
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
 /* A caller that has given up needs no answer from others either. */
-static bool give_back(cel__arrival *arrival)
+static bool give_back_request(cel__arrival *arrival)
 {
         cel_request *q = cel__container(arrival, cel_request, arrival);
         cel_rpc_server *server = q->server;
@@ -113,7 +107,7 @@ static bool give_back(cel__arrival *arrival)
 }
 
 /* Only a cast: a call's caller is better served elsewhere. */
-static bool begin_overdue(cel__arrival *arrival)
+static bool begin_overdue_cast(cel__arrival *arrival)
 {
         cel_request *q = cel__container(arrival, cel_request, arrival);
         cel_rpc_server *server = q->server;
@@ -122,7 +116,7 @@ static bool begin_overdue(cel__arrival *arrival)
             server->stats.running >= server->concurrency || !has_place(q->lane))
                 return false;
         stop_waiting(q);
-        begin(q);
+        begin_request(q);
         return true;
 }
 
@@ -151,10 +145,8 @@ void turns_resume(cel_rpc_server *server)
         give_turns(server);
 }
 
-/* --- Room ------------------------------------------------------------------------------------- */
-
-/* Give back the first request that waits without its body, if there is room for it now. Those that have expired do not come again. */
-static void fetch_starved(cel__intake *intake)
+/* Those that have expired do not come again. */
+void turns_fetch_starved(cel__intake *intake)
 {
         cel_rpc_server *server = cel__container(intake, cel_rpc_server, intake);
         cel__memory_use use;
@@ -168,94 +160,7 @@ static void fetch_starved(cel__intake *intake)
         }
 }
 
-/* Have the request hold its bytes. False: there is no room for them, and the request is taken: it waits without them. */
-static bool make_room(cel_request *q)
-{
-        cel__intake *intake = &q->server->intake;
-        cel__memory_use use;
-
-        cel__intake_has_come_again(intake, q->arrival.delivery.message, q->bytes);
-        if (!cel__intake_has_room(intake, q->bytes, &use)) {
-                cel__intake_drop_body(intake, &q->arrival);
-                wait_for_turn(q, &q->server->starved);
-                cel__intake_watch(intake);
-                return false;
-        }
-        cel__intake_hold(intake, &q->arrival, use, q->bytes);
-        return true;
-}
-
-/* The request takes `bytes` from now on. */
-static void count(cel_request *q, size_t bytes)
-{
-        if (q->arrival.bytes > 0)
-                cel__intake_hold(&q->server->intake, &q->arrival, q->arrival.use, bytes);
-        q->bytes = bytes;
-}
-
-void turns_free_room(cel_request *q)
-{
-        if (q->arrival.bytes == 0)
-                return;
-        cel__intake_hold(&q->server->intake, &q->arrival, q->arrival.use, 0);
-        fetch_starved(&q->server->intake);
-}
-
 /* --- Deliveries ------------------------------------------------------------------------------- */
-
-/* The caller's timeout has passed since the request came, or more. */
-static cel_time deadline_of(const cel_request *q)
-{
-        int64_t ms = cel__expiration_read(q->arrival.delivery.message->expiration);
-
-        return ms < 0 ? CEL_TIME_NEVER : cel_time_add_ms(q->arrival.came, ms);
-}
-
-/* The bytes that a request counts for while it is here. */
-static size_t bytes_for(const cel_rpc_server *server, const char *body, size_t n)
-{
-        return server && server->intake.memory
-                       ? cel__memory_for_message(n) + (body ? cel__json_cost(body, n) : 0)
-                       : n;
-}
-
-/* Is it all right to parse that? Those that came compressed are counted anew. */
-static int check_size(cel_request *q, const char *body, size_t n)
-{
-        size_t bytes_max = q->server ? cel__memory_message_max(q->server->intake.memory) : SIZE_MAX;
-
-        if (body != q->arrival.delivery.message->body)
-                count(q, bytes_for(q->server, body, n));
-        if (q->bytes <= bytes_max)
-                return 0;
-        snprintf(q->why, sizeof(q->why), "the request takes %zu bytes of memory, and one may have %zu",
-                 q->bytes, bytes_max);
-        return CEL_EFULL;
-}
-
-/* Find out what was asked. On failure, q->why is a sentence. */
-static int decode(cel_request *q)
-{
-        const void *body;
-        size_t n;
-        int r = cel__body_plain(q->arrival.delivery.message, &q->plain, &body, &n, q->why, sizeof(q->why));
-
-        if (r < 0)
-                return r;
-        r = check_size(q, body, n);
-        if (r < 0) {
-                cel__request_salvage(body, n, &q->envelope, &q->wire);
-                q->opened = true;
-                return r;
-        }
-        r = cel__request_open(body, n, &q->envelope, &q->wire, &q->context, q->why, sizeof(q->why));
-        q->opened = true;
-        if (r < 0)
-                return r;
-        r = cel__envelope_keep_text(&q->envelope); /* the body goes with the acknowledgement */
-        cel__buf_clear(&q->plain, 0);
-        return r;
-}
 
 static bool is_duplicate(const cel_request *q)
 {
@@ -288,7 +193,7 @@ static void drop_duplicate(cel_request *copy, cel_request *q)
         request_drop(copy, CEL_SETTLE_ACK);
 }
 
-static void admit(cel_request *q)
+static void admit_request(cel_request *q)
 {
         cel_rpc_server *server = q->server;
         cel_request *late = q->arrival.delivery.message->redelivered ? find_late(q) : NULL;
@@ -311,32 +216,9 @@ static void note_invalid(cel_rpc_server *server, const char *queue, const char *
                   queue ? queue : "?", why);
 }
 
-static void refuse_unread(cel_rpc_server *server, const cel__delivery *delivery, cel_settlement how)
+static void on_unreadable(cel__intake *intake, const cel__delivery *delivery)
 {
-        cel__delivery refused = *delivery;
-
-        if (how == CEL_SETTLE_REJECT)
-                note_invalid(server, delivery->queue, delivery->refused);
-        server->driver->settle(&refused, how);
-}
-
-/* Returns NULL if memory is out. */
-static cel_request *request_new(cel_rpc_server *server, const cel__delivery *delivery)
-{
-        cel_request *q = calloc(1, sizeof(*q));
-
-        if (!q)
-                return NULL;
-        cel__list_init(&q->lane_node);
-        cel__list_init(&q->arrival.node);
-        q->refs = 1;
-        q->server = server;
-        q->arrival.delivery = *delivery;
-        q->bytes = bytes_for(server, delivery->message->body, delivery->message->body_bytes);
-        q->wire.unique_id = "";
-        cel__plain_init(&q->plain, server ? server->intake.memory : NULL);
-        cel__buf_init(&q->failure, FAILURE_BYTES_MAX);
-        return q;
+        note_invalid(cel__container(intake, cel_rpc_server, intake), delivery->queue, delivery->refused);
 }
 
 /* Have the caller told why its request cannot be read, with the exceptions that Python would raise. Takes the request if it returns true.
@@ -357,24 +239,31 @@ static bool answer_unread(cel_request *q)
 void turns_on_delivery(void *arg, const cel__delivery *delivery)
 {
         cel_rpc_server *server = arg;
+        cel_request *q = cel__intake_receive(&server->intake, delivery);
+        cel__memory_use use;
 
-        cel__intake_drop_stale(&server->intake);
-        if (!delivery->message) {
-                refuse_unread(server, delivery, CEL_SETTLE_REJECT);
+        if (!q)
+                return;
+        request_init(q, server);
+        if (server->state >= SERVER_STOPPING) {
+                request_drop(q, CEL_SETTLE_REQUEUE);
                 return;
         }
-        cel_request *q = server->state < SERVER_STOPPING ? request_new(server, delivery) : NULL;
-        if (!q) {
-                refuse_unread(server, delivery, CEL_SETTLE_REQUEUE);
+        /* The caller's timeout has passed since the request came, or more. */
+        int64_t timeout_ms = cel__expiration_read(delivery->message->expiration);
+        q->deadline = timeout_ms < 0 ? CEL_TIME_NEVER : cel_time_add_ms(q->arrival.came, timeout_ms);
+
+        cel__intake_has_come_again(&server->intake, delivery->message, q->bytes);
+        if (!cel__intake_has_room(&server->intake, q->bytes, &use)) {
+                cel__arrival_drop_body(&q->arrival);
+                wait_for_turn(q, &server->starved);
+                cel__intake_watch(&server->intake);
                 return;
         }
-        cel__intake_note(&server->intake, &q->arrival);
-        q->deadline = deadline_of(q);
-        if (!make_room(q))
-                return;
-        int r = decode(q);
+        cel__arrival_hold(&q->arrival, use, q->bytes);
+        int r = request_decode(q);
         if (r >= 0) {
-                admit(q);
+                admit_request(q);
                 return;
         }
         if (r != CEL_ENOMEM)
@@ -383,38 +272,16 @@ void turns_on_delivery(void *arg, const cel__delivery *delivery)
                 request_drop(q, r == CEL_ENOMEM ? CEL_SETTLE_REQUEUE : CEL_SETTLE_REJECT);
 }
 
-void turns_init(cel_rpc_server *server)
+void turns_init(cel_rpc_server *server, const cel_rpc_server_options *options)
 {
-        static const cel__intake_user user = {
-                .begin = fetch_starved, .begin_overdue = begin_overdue, .give_back = give_back};
+        static const cel__intake_user user = {.arrival_bytes = sizeof(cel_request),
+                                              .on_unreadable = on_unreadable,
+                                              .begin = turns_fetch_starved,
+                                              .begin_overdue = begin_overdue_cast,
+                                              .give_back = give_back_request};
 
-        cel__intake_init(&server->intake, &user, server->driver, cel__transport_loop(server->transport));
+        cel__intake_init(&server->intake, &user, server->driver, cel__transport_loop(server->transport),
+                         options->bytes_max, options->memory);
         cel__list_init(&server->turns);
         cel__list_init(&server->starved);
-}
-
-/* --- Without a server ------------------------------------------------------------------------- */
-
-int cel_request_decode(const cel_message *message, char *why, size_t why_bytes, cel_request **ret_request)
-{
-        cel_request *q = request_new(NULL, &(cel__delivery){.message = message});
-
-        if (!q)
-                return CEL_ENOMEM;
-        int r = decode(q);
-        if (r < 0) {
-                snprintf(why, why_bytes, "%s", *q->why ? q->why : cel_error_text(r));
-                request_unref(q);
-                return r;
-        }
-        q->args = cel_json_ref(q->wire.args);
-        *ret_request = q;
-        return 0;
-}
-
-cel_request *cel_request_free(cel_request *request)
-{
-        if (request)
-                request_unref(request);
-        return NULL;
 }
