@@ -8,13 +8,15 @@
 enum {
         RETURNING_MS_MAX = 1000, /* then somebody else has the message */
         BYTES_MAX_DEFAULT = 256 << 20,
+        SEEN_IDS_MAX = 10000,
 };
 
 /* --- Arrivals --------------------------------------------------------------------------------- */
 
 void cel__arrival_init(cel__arrival *arrival, cel__intake *intake, const cel__delivery *delivery)
 {
-        *arrival = (cel__arrival){.intake = intake, .delivery = *delivery};
+        *arrival = (cel__arrival){.intake = intake, .delivery = *delivery, .id = ""};
+        cel__list_init(&arrival->running_node);
         cel__list_init(&arrival->node);
         cel__plain_init(&arrival->plain, intake ? intake->memory : NULL);
 }
@@ -39,6 +41,7 @@ void *cel__intake_receive(cel__intake *intake, const cel__delivery *delivery)
 
 bool cel__arrival_settle(cel__arrival *arrival, cel_settlement how)
 {
+        cel__list_remove(&arrival->running_node);
         return arrival->intake->driver->settle(&arrival->delivery, how) >= 0;
 }
 
@@ -47,6 +50,7 @@ void cel__arrival_fini(cel__arrival *arrival)
         if (arrival->bytes > 0)
                 cel__arrival_hold(arrival, arrival->use, 0);
         cel__list_remove(&arrival->node);
+        cel__list_remove(&arrival->running_node);
         cel__buf_clear(&arrival->plain, 0);
 }
 
@@ -100,14 +104,6 @@ void cel__intake_drop_stale(cel__intake *intake)
         for (cel__arrival *first;
              (first = cel__intake_first(intake)) && intake->driver->is_stale(&first->delivery);)
                 intake->user->give_back(first);
-}
-
-void cel__intake_swap(cel__arrival *running, cel__arrival *copy)
-{
-        cel__ticket lost = running->delivery.ticket;
-
-        running->delivery.ticket = copy->delivery.ticket;
-        copy->delivery.ticket = lost;
 }
 
 /* --- Room ------------------------------------------------------------------------------------- */
@@ -197,8 +193,8 @@ static void on_free_memory(cel__memory_waiter *waiter)
         cel__intake_begin_soon(cel__container(waiter, cel__intake, for_memory));
 }
 
-void cel__intake_init(cel__intake *intake, const cel__intake_user *user, const cel__driver *driver,
-                      cel__loop *loop, size_t bytes_max, cel_memory_limit *memory)
+int cel__intake_init(cel__intake *intake, const cel__intake_user *user, const cel__driver *driver,
+                     cel__loop *loop, size_t bytes_max, cel_memory_limit *memory)
 {
         *intake = (cel__intake){.user = user,
                                 .driver = driver,
@@ -213,6 +209,13 @@ void cel__intake_init(cel__intake *intake, const cel__intake_user *user, const c
         cel__timer_init(&intake->impatience, on_impatience);
         cel__timer_init(&intake->returning, on_not_returned);
         cel__memory_waiter_init(&intake->for_memory, on_free_memory);
+        cel__table_init(intake->running);
+        return cel__seen_new(SEEN_IDS_MAX, user->seen_ms, &intake->seen);
+}
+
+void cel__intake_fini(cel__intake *intake)
+{
+        cel__seen_free(intake->seen);
 }
 
 void cel__intake_listen(cel__intake *intake, void *subscription)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Messages that wait until a listener or an RPC server begins them.
+ * What a listener and an RPC server do alike with a message: it is received, waits, has room, and is settled (intake.c); and it is told from
+ * its copies (copies.c).
  *
  * Design notes. A message waits unsettled, so the prefetch bounds how many do. A message for whose body there is no room waits without
  * the body. As soon as there is room, that message is given back, and the room is kept for a second: the bus delivers the message again.
@@ -16,20 +17,26 @@
 
 #include "base/buf.h"
 #include "base/memory_limit.h"
+#include "base/seen.h"
+#include "base/table.h"
 #include "driver/driver.h"
 #include "rt/loop.h"
 
 /* A message may wait for so long, and a subscription may bring none. */
 enum { CEL__INTAKE_MS_MAX = 5 * 60 * 1000 };
 
+enum { CEL__INTAKE_BUCKETS = 64 }; /* for each intake, of which there may be thousands */
+
 typedef struct cel__intake cel__intake;
 
 /* A message, from its delivery to its settlement: the first member of a listener's job, and of a server's request. */
 typedef struct cel__arrival {
-        cel__list node;      /* in intake->waiting while it waits */
-        cel__intake *intake; /* borrowed; NULL: the message is only decoded */
+        cel__list node;         /* in intake->waiting while it waits */
+        cel__list running_node; /* in intake->running while it is handled and not settled */
+        cel__intake *intake;    /* borrowed; NULL: the message is only decoded */
         cel__delivery delivery;
         cel__buf plain; /* the decompressed body, if it came compressed */
+        const char *id; /* borrowed; oslo.messaging's _unique_id; "": it has none, or is not decoded */
         cel_time came;
         /* The bytes that the message holds of the intake's room, and for which use. */
         size_t bytes;
@@ -39,6 +46,7 @@ typedef struct cel__arrival {
 /* The part of the listener, or of the server. */
 typedef struct cel__intake_user {
         size_t arrival_bytes; /* of the struct that begins with a cel__arrival */
+        int64_t seen_ms;      /* an id is remembered for so long */
 
         /* Tell the log that a message is rejected which the driver cannot read. */
         void (*on_unreadable)(cel__intake *intake, const cel__delivery *delivery);
@@ -75,12 +83,19 @@ struct cel__intake {
         cel__memory_waiter for_memory;
         cel__timer returning; /* set while a message is on its way back to us */
         cel__arrival kept;    /* holds the room for that message */
+
+        /* Copies. */
+        cel__seen *seen;                        /* owned */
+        bool compares_contents;                 /* of messages without an id */
+        cel__list running[CEL__INTAKE_BUCKETS]; /* a hash table */
 };
 
 /* `bytes_max` is for the bodies of this intake; 0: the default.
- * Owns: all is borrowed. */
-void cel__intake_init(cel__intake *intake, const cel__intake_user *user, const cel__driver *driver,
-                      cel__loop *loop, size_t bytes_max, cel_memory_limit *memory);
+ * Owns:   all is borrowed. Call cel__intake_fini() also after a failure.
+ * Errors: CEL_ENOMEM. */
+int cel__intake_init(cel__intake *intake, const cel__intake_user *user, const cel__driver *driver,
+                     cel__loop *loop, size_t bytes_max, cel_memory_limit *memory);
+void cel__intake_fini(cel__intake *intake);
 
 /* Have messages begin that may, before the loop next waits. */
 void cel__intake_begin_soon(cel__intake *intake);
@@ -121,8 +136,19 @@ void cel__intake_watch(cel__intake *intake);
 /* Let go of what came before a reconnect, which the bus delivers again. Without this it would add up. */
 void cel__intake_drop_stale(cel__intake *intake);
 
-/* `running` is handled, its delivery was lost, and `copy` is the same message: let the delivery of `copy` settle `running`. */
-void cel__intake_swap(cel__arrival *running, cel__arrival *copy);
+/* --- Copies ----------------------------------------------------------------------------------- */
+
+/* A handler gets the message, which is not settled: from now on a copy can take the place of its delivery. */
+void cel__arrival_begin(cel__arrival *arrival);
+
+/* Is this decoded message the copy of one that is handled, and whose delivery was lost? Then that one is settled by the delivery of `copy`,
+ * and `copy` has the lost one. */
+bool cel__arrival_replaces_lost(cel__arrival *copy);
+
+/* Whether the message's id is known as that of a handled one. A message without an id never is. */
+bool cel__arrival_is_known(const cel__arrival *arrival, cel_time now);
+void cel__arrival_remember(const cel__arrival *arrival, cel_time now);
+void cel__arrival_forget(const cel__arrival *arrival);
 
 /* --- Room ------------------------------------------------------------------------------------- */
 

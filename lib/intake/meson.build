@@ -1,1 +1,1 @@
-sources += files('intake.c')
+sources += files('copies.c', 'intake.c')

@@ -25,8 +25,10 @@ void job_end(job *j, cel_settlement how)
 {
         cel_notification_listener *listener = j->listener;
 
-        copies_end(j, how);
-        cel__list_remove(&j->running_node);
+        if (j->passed_on)
+                cel__arrival_forget(&j->arrival);
+        else if (how == CEL_SETTLE_ACK && *j->arrival.id)
+                cel__arrival_remember(&j->arrival, cel_clock_now(listener->intake.clock));
         job_undecode(j);
         cel__arrival_fini(&j->arrival);
         if (how == CEL_SETTLE_REQUEUE && listener->draining &&
@@ -132,6 +134,7 @@ int job_decode(job *j)
                 return r == CEL_EFULL ? mark_too_large(j) : mark_invalid(j, r);
         j->decoded = j->valid = true;
         j->notification.job = j;
+        j->arrival.id = j->notification.unique_id;
         /* The body may be large, and the job may take long: keep it only for a message of version 1, which borrows it. */
         if (j->envelope.version == 2)
                 cel__buf_clear(&j->arrival.plain, 0);
@@ -145,6 +148,7 @@ void job_undecode(job *j)
         j->made = (json_decref(j->made), NULL);
         cel__buf_clear(&j->arrival.plain, 0);
         j->unpacked = j->decoded = j->valid = false;
+        j->arrival.id = "";
         j->why[0] = '\0';
 }
 

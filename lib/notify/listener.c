@@ -14,7 +14,6 @@ enum {
         PREFETCH_MAX = 65535,
         BATCH_SIZE_MAX = 10000,
         QUEUES_MAX = 1024,
-        SEEN_IDS_MAX = 10000,
         POOL_UNUSED_MS_MAX = 60 * 1000, /* of a temporary one */
 };
 
@@ -127,7 +126,7 @@ static int read_endpoints(cel_ctx *ctx, cel_notification_listener *listener,
 
 static void listener_free(cel_notification_listener *listener)
 {
-        cel__seen_free(listener->handled);
+        cel__intake_fini(&listener->intake);
         cel__endpoints_fini(&listener->endpoints);
         free(listener->temporary_pool);
         free(listener);
@@ -162,10 +161,8 @@ static int listener_new(cel_ctx *ctx, cel_transport *transport, const cel_notifi
                 listener->serializer = *o->serializer;
         read_limits(listener, o);
         cel__list_init(&listener->leaving);
-        pending_init(listener, ctx->loop, o);
-        int r = read_endpoints(ctx, listener, o);
-        if (r >= 0 && (r = cel__seen_new(SEEN_IDS_MAX, COPIES_MS_MAX, &listener->handled)) < 0)
-                r = cel_fail(ctx, r, "%s", cel_error_text(r));
+        int r = pending_init(listener, ctx->loop, o);
+        r = r < 0 ? cel_fail(ctx, r, "%s", cel_error_text(r)) : read_endpoints(ctx, listener, o);
         if (r >= 0)
                 r = cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &listener->scope);
         if (r < 0) {

@@ -6,13 +6,10 @@
  *     pending.c     takes deliveries, and starts handlers in their turn
  *     job.c         one message: from its bytes to what a handler sees, and its end
  *     batch.c       what happens in a handler's task
- *     copies.c      messages that the bus brings again
  *     endpoints.c   who wants which notification */
 #ifndef CEL_NOTIFY_LISTENER_H
 #define CEL_NOTIFY_LISTENER_H
 
-#include "base/seen.h"
-#include "base/table.h"
 #include "intake/intake.h"
 #include "notify/decode.h"
 #include "notify/endpoints.h"
@@ -20,16 +17,11 @@
 
 #include <celadon/notification.h>
 
-enum {
-        RUNNING_BUCKETS = 64,           /* for each listener, of which there may be thousands */
-        COPIES_MS_MAX = 10 * 60 * 1000, /* a handled message is remembered */
-        JOB_WHY_BYTES = 256,
-};
+enum { JOB_WHY_BYTES = 256 };
 
 typedef struct cel__job {
         cel__arrival arrival;                /* its node is in the intake, or in listener->leaving */
         uint64_t number;                     /* as it came */
-        cel__list running_node;              /* in listener->running_by_id */
         cel_notification_listener *listener; /* borrowed */
         size_t message_bytes;                /* of the body, as it came */
         cel__endpoint_set endpoints;         /* who wants it, once that is found out */
@@ -65,7 +57,6 @@ struct cel_notification_listener {
         cel_transport *transport;  /* borrowed */
         char *temporary_pool;      /* owned; the queue to be deleted when it is closed; NULL: none */
         cel_scope *scope;          /* owned; of the handlers' tasks */
-        cel__seen *handled;        /* owned; unique ids */
         cel__endpoints endpoints;
         cel_serializer serializer;
         cel_invalid_message_fn on_invalid;
@@ -84,8 +75,6 @@ struct cel_notification_listener {
         cel__list leaving;
         batch *open;       /* owned; of decoded jobs, which its handler's turn has come for; NULL: none */
         cel__timer window; /* set while a batch is open: it begins then, full or not */
-        /* A hash table of the jobs that are handled: see copies.c. */
-        cel__list running_by_id[RUNNING_BUCKETS];
 };
 
 /* --- job.c ------------------------------------------------------------------------------------ */
@@ -121,8 +110,9 @@ int jobs_filter(cel_ctx *ctx, job *const *jobs, unsigned n);
 
 /* --- pending.c -------------------------------------------------------------------------------- */
 
-void pending_init(cel_notification_listener *listener, cel__loop *loop,
-                  const cel_notification_listener_options *options);
+/* Errors: CEL_ENOMEM. */
+int pending_init(cel_notification_listener *listener, cel__loop *loop,
+                 const cel_notification_listener_options *options);
 
 /* A cel__subscription_options.on_delivery: called on the loop's hub. `arg` is the listener. */
 void pending_on_delivery(void *arg, const cel__delivery *delivery);
@@ -131,19 +121,5 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery);
 
 /* A handler's task; `arg` is its batch. */
 int batch_work(cel_ctx *ctx, void *arg);
-
-/* --- copies.c --------------------------------------------------------------------------------- */
-
-/* A handler gets this message: while it runs, a copy waits for what it says. */
-void copies_begin(job *j);
-
-/* The message is about to be settled. */
-void copies_end(const job *j, cel_settlement how);
-
-/* Take care of a redelivered message that is handled already, or just now. Returns whether it is one; `j` is then gone. */
-bool copies_take(job *j);
-
-/* The same for one that has waited since, and is decoded. */
-bool copies_take_handled(job *j);
 
 #endif

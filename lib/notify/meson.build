@@ -1,4 +1,4 @@
-sources += files('batch.c', 'copies.c', 'decode.c', 'endpoints.c', 'filter.c', 'job.c', 'listener.c', 'mask.c',
+sources += files('batch.c', 'decode.c', 'endpoints.c', 'filter.c', 'job.c', 'listener.c', 'mask.c',
                  'notifier.c', 'pending.c', 'routing.c')
 unit_tests += files('batch_test.c', 'decode_test.c', 'filter_test.c', 'listener_test.c', 'mask_test.c', 'notifier_test.c', 'on_demand_test.c',
                     'room_test.c', 'routing_test.c')

@@ -19,7 +19,10 @@
 #include <celadon/log.h>
 #include <stdlib.h>
 
-enum { TURN_MESSAGES_MAX = 64 }; /* decoded in a row */
+enum {
+        TURN_MESSAGES_MAX = 64,         /* decoded in a row */
+        COPIES_MS_MAX = 10 * 60 * 1000, /* a handled message is remembered */
+};
 
 /* What became of a job whose turn had come. */
 typedef enum fate {
@@ -106,12 +109,24 @@ static fate settle_unbegun(job *j, cel_settlement how)
         return JOB_GONE;
 }
 
+/* Acknowledge a decoded job unseen, if it is the copy of one that was handled. Returns whether it is gone. A message that was not delivered
+ * before is no copy: somebody has sent it again on purpose, such as an operator who replays a dead letter. */
+static bool drop_if_handled(job *j)
+{
+        if (!j->arrival.delivery.message->redelivered ||
+            !cel__arrival_is_known(&j->arrival, cel_clock_now(j->listener->intake.clock)))
+                return false;
+        j->listener->copies++;
+        job_end(j, CEL_SETTLE_ACK);
+        return true;
+}
+
 /* Take a job that has its room into the open batch, if somebody wants it, as far as that can be told now. */
 static fate join_batch(cel_notification_listener *listener, job *j)
 {
         if (job_decode(j) < 0)
                 return settle_unbegun(j, CEL_SETTLE_REQUEUE);
-        if (copies_take_handled(j)) /* another copy, while this one waited */
+        if (drop_if_handled(j)) /* another copy, while this one waited */
                 return JOB_GONE;
         if (!j->valid && listener->open) { /* it is handled alone */
                 cel__arrival_hold(&j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
@@ -137,7 +152,7 @@ static fate join_batch(cel_notification_listener *listener, job *j)
                 listener->open->until = cel_time_add_ms(j->arrival.came, listener->batch_timeout_ms);
         }
         cel__list_remove(&j->arrival.node);
-        copies_begin(j);
+        cel__arrival_begin(&j->arrival);
         listener->open->jobs[listener->open->n++] = j;
         return JOB_BEGUN;
 }
@@ -254,13 +269,19 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery)
 
         if (!j)
                 return;
-        cel__list_init(&j->running_node);
         j->listener = listener;
         j->message_bytes = delivery->message->body_bytes;
         j->number = listener->came_n++;
         bool again = cel__intake_has_come_again(&listener->intake, delivery->message, j->message_bytes);
-        if (copies_take(j))
-                return;
+        if (delivery->message->redelivered) {
+                if (job_decode(j) < 0 || cel__arrival_replaces_lost(&j->arrival)) {
+                        job_end(j, CEL_SETTLE_REQUEUE);
+                        return;
+                }
+                if (drop_if_handled(j))
+                        return;
+                job_undecode(j);
+        }
         if (listener->draining) {
                 job_end(j, CEL_SETTLE_REQUEUE);
                 return;
@@ -291,20 +312,22 @@ void cel_notification_listener_look(const cel_notification_listener *listener,
 
 /* --- Its life --------------------------------------------------------------------------------- */
 
-void pending_init(cel_notification_listener *listener, cel__loop *loop,
-                  const cel_notification_listener_options *options)
+int pending_init(cel_notification_listener *listener, cel__loop *loop,
+                 const cel_notification_listener_options *options)
 {
         static const cel__intake_user user = {.arrival_bytes = sizeof(job),
+                                              .seen_ms = COPIES_MS_MAX,
                                               .on_unreadable = on_unreadable,
                                               .begin = begin_pending,
                                               .begin_overdue = begin_overdue_job,
                                               .give_back = give_back_job};
+        int r = cel__intake_init(&listener->intake, &user, listener->driver, loop, options->bytes_max,
+                                 options->memory);
 
-        cel__intake_init(&listener->intake, &user, listener->driver, loop, options->bytes_max,
-                         options->memory);
         listener->intake.in_order = options->in_order;
+        listener->intake.compares_contents = !options->in_order;
         cel__timer_init(&listener->window, on_window);
-        cel__table_init(listener->running_by_id);
+        return r;
 }
 
 void cel_notification_listener_stop(cel_notification_listener *listener)

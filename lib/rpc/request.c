@@ -63,6 +63,7 @@ int request_decode(cel_request *q)
                 r = cel__request_open(body, n, &q->envelope, &q->wire, &q->context, q->why, sizeof(q->why));
         }
         q->opened = true;
+        q->arrival.id = q->wire.unique_id;
         if (r < 0)
                 return r;
         r = cel__envelope_keep_text(&q->envelope); /* the body goes with the acknowledgement */
@@ -133,29 +134,21 @@ void cel_request_on_end(cel_request *request, void (*fn)(void *arg), void *arg)
         request->on_end_arg = arg;
 }
 
-/* If its acknowledgement is lost, a copy comes now, which may be long after the request itself: have that known for as long as
- * the copy of any other. */
-static void remember_anew(const cel_request *q)
-{
-        cel__seen *seen = q->server->seen;
-        cel_time now = cel_clock_now(q->server->intake.clock);
-
-        if (now.ns - q->arrival.came.ns < HELD_MS * CEL_NS_PER_MS ||
-            !cel__seen_has(seen, q->wire.unique_id, q->arrival.came))
-                return;
-        cel__seen_remove(seen, q->wire.unique_id);
-        cel__seen_add(seen, q->wire.unique_id, now);
-}
-
 bool request_settle(cel_request *q, cel_settlement how)
 {
+        cel_time now = cel_clock_now(q->server->intake.clock);
+
         cel_assert(!q->settled);
         q->settled = true;
-        if (how == CEL_SETTLE_ACK)
-                remember_anew(q);
-        else if (how == CEL_SETTLE_REQUEUE && q->opened && *q->wire.unique_id)
-                cel__seen_remove(q->server->seen,
-                                 q->wire.unique_id); /* it is to be handled when it comes again */
+        if (how == CEL_SETTLE_REQUEUE) /* it is to be handled when it comes again */
+                cel__arrival_forget(&q->arrival);
+        /* If the acknowledgement is lost, a copy comes now, which may be long after the request itself: have that known for as long as
+         * the copy of any other. */
+        if (how == CEL_SETTLE_ACK && now.ns - q->arrival.came.ns >= HELD_MS * CEL_NS_PER_MS &&
+            cel__arrival_is_known(&q->arrival, q->arrival.came)) {
+                cel__arrival_forget(&q->arrival);
+                cel__arrival_remember(&q->arrival, now);
+        }
         return cel__arrival_settle(&q->arrival, how);
 }
 
@@ -255,8 +248,7 @@ const cel_message *cel_request_message(const cel_request *request)
 
 void cel_request_forget(cel_request *request)
 {
-        if (*request->wire.unique_id)
-                cel__seen_remove(request->server->seen, request->wire.unique_id);
+        cel__arrival_forget(&request->arrival);
 }
 
 /* --- How it went ------------------------------------------------------------------------------ */

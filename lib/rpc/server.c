@@ -19,8 +19,6 @@ enum {
         CONCURRENCY_DEFAULT = 1000,
         CONCURRENCY_MAX = 60000,
         AHEAD = 64, /* requests on their way to a server whose places are all taken */
-        SEEN_IDS_MAX = 10000,
-        SEEN_MS_MAX = 60000,
         MISSING_QUEUES_MAX = 200,
         MISSING_MS_MAX = 60000,
         DRAIN_MS = 30000,
@@ -367,7 +365,7 @@ static void destroy(cel_rpc_server *server)
         cel_future_unref(server->freed);
         cel_event_free(server->idle);
         cel_event_free(server->moved);
-        cel__seen_free(server->seen);
+        cel__intake_fini(&server->intake);
         cel__seen_free(server->missing);
         free(server->asked);
         free(server);
@@ -447,8 +445,6 @@ static int make_parts(cel_rpc_server *server, cel_runtime *runtime)
         if (r >= 0)
                 r = cel_event_new(&server->moved);
         if (r >= 0)
-                r = cel__seen_new(SEEN_IDS_MAX, SEEN_MS_MAX, &server->seen);
-        if (r >= 0)
                 r = cel__seen_new(MISSING_QUEUES_MAX, MISSING_MS_MAX, &server->missing);
         if (r >= 0)
                 cel_event_set(server->idle);
@@ -470,11 +466,11 @@ static int server_new(cel_runtime *runtime, cel_transport *transport, const cel_
         server->access_policy_arg = options->arg;
         if (options->serializer)
                 server->serializer = *options->serializer;
-        turns_init(server, options);
         server->concurrency = options->concurrency ? options->concurrency : CONCURRENCY_DEFAULT;
         set_target(server, target);
-        cel__list_init(&server->late);
-        int r = make_parts(server, runtime);
+        int r = turns_init(server, options);
+        if (r >= 0)
+                r = make_parts(server, runtime);
         if (r >= 0)
                 r = cel__task_spawn_on(cel__runtime_system_scope(runtime), server->intake.loop, NULL,
                                        "rpc-server", keep, server, NULL);

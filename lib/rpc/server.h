@@ -73,11 +73,9 @@ struct cel_rpc_server {
         cel_future *freed; /* owned; complete once its owner has freed it */
         bool keeper_ended;
         cel_event *idle;    /* owned; set while nothing runs and no reply is on its way */
-        cel__seen *seen;    /* owned; unique ids of requests */
         cel__seen *missing; /* owned; reply queues that are gone */
         cel__list turns;    /* of lane.turn */
         cel__list starved;  /* of cel_request.lane_node: wait for room for their bytes, at the bus */
-        cel__list late;     /* of cel_request.lane_node: begun, and to be acknowledged late */
         cel_rpc_server_stats stats;
 
         cel_endpoint own_endpoint;  /* of cel_rpc_server_open() */
@@ -125,7 +123,8 @@ void server_tell_idle(cel_rpc_server *server);
 
 /* --- turns.c ---------------------------------------------------------------------------------- */
 
-void turns_init(cel_rpc_server *server, const cel_rpc_server_options *options);
+/* Errors: CEL_ENOMEM. */
+int turns_init(cel_rpc_server *server, const cel_rpc_server_options *options);
 
 /* For the driver. `arg` is the server. */
 void turns_on_delivery(void *arg, const cel__delivery *delivery);

@@ -18,7 +18,8 @@
 #include "wire/expiration.h"
 
 #include <celadon/log.h>
-#include <string.h>
+
+enum { SEEN_MS_MAX = 60000 };
 
 /* --- Places ----------------------------------------------------------------------------------- */
 
@@ -58,12 +59,11 @@ static void begin_request(cel_request *q)
         if (server->stats.running++ == 0)
                 cel_event_clear(server->idle);
         if (l->endpoint->ack_late || (l->endpoint->casts_ack_late && !cel_request_is_call(q))) {
-                cel__list_append(&server->late, &q->lane_node);
+                cel__arrival_begin(&q->arrival);
         } else if (!request_settle(q, q->failed ? CEL_SETTLE_REJECT : CEL_SETTLE_ACK)) {
                 /* The connection it came on is gone, and the bus will deliver it again. */
                 q->lost = true;
-                if (*q->wire.unique_id)
-                        cel__seen_remove(server->seen, q->wire.unique_id);
+                cel__arrival_forget(&q->arrival);
         }
 }
 
@@ -162,49 +162,17 @@ void turns_fetch_starved(cel__intake *intake)
 
 /* --- Deliveries ------------------------------------------------------------------------------- */
 
-static bool is_duplicate(const cel_request *q)
-{
-        return *q->wire.unique_id && cel__seen_has(q->server->seen, q->wire.unique_id, q->arrival.came);
-}
-
-/* The request that is being handled, and will be acknowledged late, of which this is a copy: its own delivery was lost. */
-static cel_request *find_late(const cel_request *copy)
-{
-        const cel_rpc_server *server = copy->server;
-
-        if (!*copy->wire.unique_id)
-                return NULL;
-        cel__list_for_each (node, &server->late) {
-                cel_request *q = cel__container(node, cel_request, lane_node);
-
-                if (strcmp(q->wire.unique_id, copy->wire.unique_id) == 0 && !q->settled &&
-                    server->driver->is_stale(&q->arrival.delivery))
-                        return q;
-        }
-        return NULL;
-}
-
-/* Takes the copy. `q` is what it is a copy of, if find_late() knows that. */
-static void drop_duplicate(cel_request *copy, cel_request *q)
-{
-        copy->server->stats.duplicates_dropped++;
-        if (q)
-                cel__intake_swap(&q->arrival, &copy->arrival);
-        request_drop(copy, CEL_SETTLE_ACK);
-}
-
 static void admit_request(cel_request *q)
 {
         cel_rpc_server *server = q->server;
-        cel_request *late = q->arrival.delivery.message->redelivered ? find_late(q) : NULL;
 
         server->stats.received++;
-        if (late || is_duplicate(q)) {
-                drop_duplicate(q, late);
+        if (cel__arrival_replaces_lost(&q->arrival) || cel__arrival_is_known(&q->arrival, q->arrival.came)) {
+                server->stats.duplicates_dropped++;
+                request_drop(q, CEL_SETTLE_ACK);
                 return;
         }
-        if (*q->wire.unique_id)
-                cel__seen_add(server->seen, q->wire.unique_id, q->arrival.came);
+        cel__arrival_remember(&q->arrival, q->arrival.came);
         q->lane = dispatch_find(server, &q->wire);
         begin_in_turn(q);
 }
@@ -272,16 +240,17 @@ void turns_on_delivery(void *arg, const cel__delivery *delivery)
                 request_drop(q, r == CEL_ENOMEM ? CEL_SETTLE_REQUEUE : CEL_SETTLE_REJECT);
 }
 
-void turns_init(cel_rpc_server *server, const cel_rpc_server_options *options)
+int turns_init(cel_rpc_server *server, const cel_rpc_server_options *options)
 {
         static const cel__intake_user user = {.arrival_bytes = sizeof(cel_request),
+                                              .seen_ms = SEEN_MS_MAX,
                                               .on_unreadable = on_unreadable,
                                               .begin = turns_fetch_starved,
                                               .begin_overdue = begin_overdue_cast,
                                               .give_back = give_back_request};
 
-        cel__intake_init(&server->intake, &user, server->driver, cel__transport_loop(server->transport),
-                         options->bytes_max, options->memory);
         cel__list_init(&server->turns);
         cel__list_init(&server->starved);
+        return cel__intake_init(&server->intake, &user, server->driver,
+                                cel__transport_loop(server->transport), options->bytes_max, options->memory);
 }

@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Messages that the bus brings again. When a channel is lost, it delivers again all that it has no acknowledgement of: what a handler still
+ * has, and what was handled since.
+ *
+ * Design notes. A message is acknowledged unseen only if it surely is one that was handled. Oslo.messaging's `_unique_id` is random, so it
+ * tells. Other ids do not: many senders have a GUID of zeros, or the number of an order. Without a `_unique_id`, a message that was handled
+ * when its channel was lost is handled again. A listener remembers an id when it acknowledges the message, a server when the
+ * request comes.
+ *
+ * While a handler still has a message whose delivery was lost, a copy takes the place of that delivery, and is not handled beside it. Without
+ * a `_unique_id`, a listener takes any message that says the same for the copy: whichever of them it is, each one that is acknowledged was handled. With
+ * an order, all that followed has to be handled again behind it, so nothing counts as a copy there. */
+#include "base/hash.h"
+#include "intake/intake.h"
+#include "wire/headers.h"
+
+#include <string.h>
+
+enum { BEGINNING_BYTES = 1024 };
+
+/* Is it a count that the bus itself keeps in a message, and changes? */
+static bool is_counter(const cel__field *field)
+{
+        static const char *const names[] = {"x-delivery-count", "x-acquired-count"};
+
+        for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+                if (field->name_bytes == strlen(names[i]) &&
+                    memcmp(field->name, names[i], field->name_bytes) == 0)
+                        return true;
+        return false;
+}
+
+/* All that a message says beside its body. */
+static uint64_t hash_properties(const cel_message *m)
+{
+        const char *const texts[] = {
+                m->queue,          m->exchange, m->routing_key, m->content_type, m->content_encoding,
+                m->correlation_id, m->reply_to, m->message_id,  m->type,         m->app_id};
+        uint64_t hash = m->has_timestamp ? m->timestamp : 0;
+        cel__reader headers = {0};
+        cel__field field;
+
+        for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
+                hash = cel__hash_text(texts[i] ? texts[i] : "", hash);
+        if (m->headers)
+                headers.at = cel__headers_bytes(m->headers, &headers.left);
+        while (headers.left > 0 && cel__field_read(&headers, &field))
+                if (!is_counter(&field))
+                        hash = cel__hash_bytes(field.start, field.bytes, hash);
+        return hash;
+}
+
+static bool say_the_same(const cel__arrival *a, const cel__arrival *b)
+{
+        const cel_message *m = a->delivery.message, *n = b->delivery.message;
+
+        if (*a->id || *b->id)
+                return strcmp(a->id, b->id) == 0;
+        return a->intake->compares_contents && m->body_bytes == n->body_bytes &&
+               (m->body_bytes == 0 || memcmp(m->body, n->body, m->body_bytes) == 0) &&
+               hash_properties(m) == hash_properties(n);
+}
+
+/* The running messages that may be the same. Most messages never come again, so this is to cost little. */
+static cel__list *running_like(const cel__arrival *a)
+{
+        const cel_message *message = a->delivery.message;
+        size_t n = message->body_bytes < BEGINNING_BYTES ? message->body_bytes : BEGINNING_BYTES;
+        uint64_t hash = *a->id ? cel__hash_text(a->id, 0)
+                               : cel__hash_bytes(message->body, n, message->body_bytes);
+
+        return cel__table_at(a->intake->running, hash);
+}
+
+void cel__arrival_begin(cel__arrival *arrival)
+{
+        cel__list_append(running_like(arrival), &arrival->running_node);
+}
+
+bool cel__arrival_replaces_lost(cel__arrival *copy)
+{
+        if (!copy->delivery.message->redelivered)
+                return false;
+        cel__list_for_each (node, running_like(copy)) {
+                cel__arrival *running = cel__container(node, cel__arrival, running_node);
+                cel__ticket lost = running->delivery.ticket;
+
+                if (copy->intake->driver->is_stale(&running->delivery) && say_the_same(running, copy)) {
+                        running->delivery.ticket = copy->delivery.ticket;
+                        copy->delivery.ticket = lost;
+                        return true;
+                }
+        }
+        return false;
+}
+
+bool cel__arrival_is_known(const cel__arrival *arrival, cel_time now)
+{
+        return *arrival->id && cel__seen_has(arrival->intake->seen, arrival->id, now);
+}
+
+void cel__arrival_remember(const cel__arrival *arrival, cel_time now)
+{
+        if (*arrival->id)
+                cel__seen_add(arrival->intake->seen, arrival->id, now);
+}
+
+void cel__arrival_forget(const cel__arrival *arrival)
+{
+        if (*arrival->id)
+                cel__seen_remove(arrival->intake->seen, arrival->id);
+}
