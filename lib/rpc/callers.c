@@ -30,6 +30,11 @@ enum {
         DOUBT_MS_MIN = 5000, /* between two doubts, whoever has them */
 };
 
+typedef struct reply_queue {
+        char name[256];               /* "" before it is made */
+        _Atomic(void *) subscription; /* the driver's; NULL: the queue is not consumed */
+} reply_queue;
+
 struct callers {
         cel__transport_part part;
         const cel__driver *driver;
@@ -40,12 +45,11 @@ struct callers {
 
         /* The reply queue. */
         cel__driver_settings settings;
-        char names[2][256]; /* of the one in use, and of the one before or after it; "" before it is made */
-        _Atomic unsigned in_use;      /* which that is */
-        _Atomic(void *) subscription; /* the driver's, of the one in use; NULL: there is none now */
-        void *left;  /* that of the one before, for replies that are on their way; NULL: there is none */
-        bool renews; /* another one is being made */
-        _Atomic unsigned arrived; /* how many messages it has brought */
+        reply_queue queues[2];
+        _Atomic(reply_queue *) now; /* one of `queues`: new calls name it, on whatever thread */
+        reply_queue *before;        /* the other: kept for replies that are on their way, or being made */
+        bool renews;                /* another one is being made */
+        _Atomic unsigned arrived;   /* how many messages it has brought */
 
         pthread_mutex_t mutex; /* of all below */
         _Atomic bool closed;   /* set on the loop, under the mutex */
@@ -88,7 +92,7 @@ unsigned callers_waiting(callers *c)
 
 const char *callers_reply_queue(const callers *c)
 {
-        return c->names[c->in_use];
+        return c->now->name;
 }
 
 bool callers_are_blocked(callers *c)
@@ -99,7 +103,7 @@ bool callers_are_blocked(callers *c)
         return blocked;
 }
 
-static void finish_locked(pending_call *call, int status)
+static void finish_call_locked(pending_call *call, int status)
 {
         call->done = true;
         call->status = status;
@@ -151,23 +155,15 @@ static int remote_read(const char *text, size_t n, cel__error_detail **ret_detai
         return 0;
 }
 
-/* `allowed_modules` ends with NULL, or is NULL. Names are compared whole. */
-static bool is_allowed(const char *module, const char *const *allowed_modules)
-{
-        if (strcmp(module, BUILTINS) == 0)
-                return true;
-        for (const char *const *m = allowed_modules; m && *m; m++)
-                if (strcmp(module, *m) == 0)
-                        return true;
-        return false;
-}
-
-/* Record CEL_EREMOTE with this detail, which nobody else has and which is taken, in the ctx. */
+/* Record CEL_EREMOTE with this detail, which nobody else has and which is taken, in the ctx. `allowed_modules` ends with NULL, or is
+ * NULL. */
 static void remote_fail(cel_ctx *ctx, cel__error_detail *detail, const char *const *allowed_modules)
 {
         remote *r = cel__container(detail, remote, detail);
 
-        r->error.allowed = is_allowed(r->error.module, allowed_modules);
+        r->error.allowed = strcmp(r->error.module, BUILTINS) == 0;
+        for (const char *const *m = allowed_modules; m && *m; m++)
+                r->error.allowed |= strcmp(r->error.module, *m) == 0;
         cel_fail(ctx, CEL_EREMOTE, "%s: %s", r->error.class_name, r->error.message);
         cel__ctx_set_error_detail(ctx, CEL_EREMOTE, detail);
 }
@@ -190,7 +186,7 @@ static cel__list *bucket_of(callers *c, const char *msg_id)
         return cel__table_at(c->calls, cel__hash_word(bits, 0));
 }
 
-static pending_call *find_locked(callers *c, const char *msg_id)
+static pending_call *find_call_locked(callers *c, const char *msg_id)
 {
         if (strlen(msg_id) != CEL__UUID_BYTES - 1)
                 return NULL;
@@ -217,7 +213,7 @@ typedef struct outcome {
 static void hand_over(callers *c, const char *msg_id, outcome *o)
 {
         pthread_mutex_lock(&c->mutex);
-        pending_call *call = find_locked(c, msg_id);
+        pending_call *call = find_call_locked(c, msg_id);
         if (call && !call->done) {
                 if (call->as_text && o->is_reply) { /* whatever the reply says, the call has its text */
                         call->text = CEL_TAKE(o->text);
@@ -226,7 +222,7 @@ static void hand_over(callers *c, const char *msg_id, outcome *o)
                 call->result = CEL_TAKE(o->result);
                 call->detail = CEL_TAKE(o->detail);
                 memcpy(call->why, o->why, sizeof(call->why));
-                finish_locked(call, o->status);
+                finish_call_locked(call, o->status);
         } else {
                 c->counts.replies_late++;
         }
@@ -237,7 +233,7 @@ static void hand_over(callers *c, const char *msg_id, outcome *o)
 static void hand_sign_of_life(callers *c, const char *msg_id)
 {
         pthread_mutex_lock(&c->mutex);
-        pending_call *call = find_locked(c, msg_id);
+        pending_call *call = find_call_locked(c, msg_id);
         if (call)
                 call->signs++;
         if (call && call->wait)
@@ -245,21 +241,11 @@ static void hand_sign_of_life(callers *c, const char *msg_id)
         pthread_mutex_unlock(&c->mutex);
 }
 
-static void note_invalid(callers *c, const char *why)
+static void note_invalid_reply(callers *c, const char *why)
 {
         c->counts.replies_invalid++;
         cel_error(NULL, "RPC-REPLY-INVALID", "queue %s: a message is no reply: %s", callers_reply_queue(c),
                   why);
-}
-
-/* Nested text may be wrong, too; the caller is told, and not left waiting. */
-static void read_failure(callers *c, const cel__reply *reply, outcome *o)
-{
-        int r = remote_read(reply->failure, reply->failure_bytes, &o->detail, o->why, sizeof(o->why));
-
-        o->status = r < 0 ? r : CEL_EREMOTE;
-        if (r == CEL_EDECODE)
-                note_invalid(c, o->why);
 }
 
 /* `result` is the caller's alone, on whatever thread that is. Takes it, and `text`, which may be NULL. */
@@ -267,8 +253,13 @@ static void take_reply(callers *c, const cel__reply *reply, json_t *result, char
 {
         outcome o = {.result = result, .text = text, .is_reply = true};
 
-        if (reply->failure)
-                read_failure(c, reply, &o);
+        if (reply->failure) { /* nested text may be wrong, too; the caller is told, and not left waiting */
+                int r = remote_read(reply->failure, reply->failure_bytes, &o.detail, o.why, sizeof(o.why));
+
+                o.status = r < 0 ? r : CEL_EREMOTE;
+                if (r == CEL_EDECODE)
+                        note_invalid_reply(c, o.why);
+        }
         if (reply->ending)
                 hand_over(c, reply->msg_id, &o);
         else
@@ -293,7 +284,7 @@ static int open_reply(callers *c, const void *body, size_t n, char *why, size_t 
                 cel__envelope_keep_text(&envelope);
                 take_reply(c, &reply, result, CEL_TAKE(envelope.unescaped));
         } else if (is_message) {
-                note_invalid(c, why);
+                note_invalid_reply(c, why);
                 o.status = r;
                 snprintf(o.why, sizeof(o.why), "%s", why);
                 if (msg_id)
@@ -303,70 +294,50 @@ static int open_reply(callers *c, const void *body, size_t n, char *why, size_t 
         return is_message ? 0 : r;
 }
 
-static int read_body(callers *c, const cel__delivery *delivery)
-{
-        const void *body;
-        char why[256] = "";
-        cel__buf plain;
-        size_t n;
-        int r = delivery->message ? 0 : CEL_EDECODE;
-
-        cel__buf_init(&plain, CEL__PLAIN_BYTES_MAX);
-        if (r < 0)
-                snprintf(why, sizeof(why), "%s", delivery->refused);
-        else
-                r = cel__body_plain(delivery->message, &plain, &body, &n, why, sizeof(why));
-        if (r >= 0)
-                r = open_reply(c, body, n, why, sizeof(why));
-        if (r < 0)
-                note_invalid(c, *why ? why : cel_error_text(r));
-        cel__buf_fini(&plain);
-        return r;
-}
-
-static void on_delivery(void *arg, const cel__delivery *arrived)
+static void on_reply(void *arg, const cel__delivery *arrived)
 {
         callers *c = arg;
         cel__delivery delivery = *arrived;
+        const void *body = NULL;
+        char why[256] = "";
+        cel__buf plain;
+        size_t n = 0;
 
         c->arrived++;
-        int r = read_body(c, &delivery);
+        cel__plain_init(&plain, NULL);
+        int r = delivery.message ? cel__body_plain(delivery.message, &plain, &body, &n, why, sizeof(why))
+                                 : CEL_EDECODE;
+        if (r >= 0)
+                r = open_reply(c, body, n, why, sizeof(why));
+        if (r < 0)
+                note_invalid_reply(c, !delivery.message ? delivery.refused : *why ? why : cel_error_text(r));
+        cel__buf_fini(&plain);
         c->driver->settle(&delivery, r >= 0 ? CEL_SETTLE_ACK : CEL_SETTLE_REJECT);
 }
 
 /* --- The reply queue -------------------------------------------------------------------------- */
 
-static void leave(const callers *c, void *subscription, const char *name)
+/* Returns whether the queue was consumed. */
+static bool leave_reply_queue(const callers *c, reply_queue *queue)
 {
+        void *subscription = atomic_exchange(&queue->subscription, NULL);
+
+        if (!subscription)
+                return false;
         if (!c->settings.transient_kept)
-                c->driver->delete_queue(subscription, name);
+                c->driver->delete_queue(subscription, queue->name);
         c->driver->unsubscribe(subscription);
+        return true;
 }
 
-static void leave_old_one(callers *c)
+static void on_queue_lost(void *arg, const char *queue);
+
+/* An errand: make a queue with a name of its own, and use it from then on. A queue that has a name already was tried before. */
+static int open_reply_queue(cel_ctx *ctx, void *arg)
 {
-        char *name = c->names[!c->in_use];
-
-        if (!c->left)
-                return;
-        leave(c, CEL_TAKE(c->left), name);
-        name[0] = '\0';
-}
-
-static void on_lost(void *arg, const char *queue);
-
-/* Make a queue with a name of its own, and use it from then on. */
-static int open_reply_queue(cel_ctx *ctx, callers *c)
-{
-        unsigned next = !c->in_use;
-        char *name = c->names[next];
-        int r = *name ? 0 /* this was tried before */
-                      : cel__driver_name_queue(ctx, c->driver, c->bus, "reply_", name,
-                                               sizeof(c->names[next]));
-
-        if (r < 0)
-                return r;
-        cel_queue queue = {.name = name,
+        callers *c = arg;
+        reply_queue *next = c->before;
+        cel_queue queue = {.name = next->name,
                            .durable = c->settings.transient_durable,
                            .expires_ms = c->settings.transient_expires_ms,
                            .arguments = c->settings.transient_arguments,
@@ -375,32 +346,26 @@ static int open_reply_queue(cel_ctx *ctx, callers *c)
                                              .queues_n = 1,
                                              .acks_may_wait = true, /* a reply that comes twice is dropped */
                                              .outlasts_stop = true,
-                                             .on_lost = on_lost,
-                                             .on_delivery = on_delivery,
+                                             .on_lost = on_queue_lost,
+                                             .on_delivery = on_reply,
                                              .arg = c};
-        void *subscription;
+        void *subscription = NULL;
+        int r = *next->name ? 0
+                            : cel__driver_name_queue(ctx, c->driver, c->bus, "reply_", next->name,
+                                                     sizeof(next->name));
 
-        r = c->driver->subscribe(ctx, c->bus, &options, &subscription);
+        if (r >= 0)
+                r = c->driver->subscribe(ctx, c->bus, &options, &subscription);
+        c->renews = false;
         if (r < 0)
                 return r;
         if (c->closed) { /* while this waited */
                 c->driver->unsubscribe(subscription);
                 return CEL_ECLOSED;
         }
-        c->left = c->subscription;
-        c->in_use = next;
-        c->subscription = subscription;
+        next->subscription = subscription;
+        c->before = atomic_exchange(&c->now, next);
         return 0;
-}
-
-/* An errand. */
-static int subscribe(cel_ctx *ctx, void *arg)
-{
-        callers *c = arg;
-        int r = open_reply_queue(ctx, c);
-
-        c->renews = false;
-        return r;
 }
 
 static void unref_callers(void *arg)
@@ -418,26 +383,27 @@ static int start_errand(callers *c, cel_task_fn fn, cel_task **ret_task)
         return r;
 }
 
-/* Until there is another one, calls go on with the queue that is declared again. */
-static void on_lost(void *arg, const char *queue)
+/* Until there is another one, calls go on with the queue that is declared again. If no errand can be started now, one is the next time that
+ * the queue is lost. */
+static void on_queue_lost(void *arg, const char *queue)
 {
         callers *c = arg;
-        bool in_use = strcmp(queue, callers_reply_queue(c)) == 0;
+        bool in_use = strcmp(queue, c->now->name) == 0;
 
-        leave_old_one(c);
-        if (in_use &&
-            !c->renews) /* if no errand can be started now, one is the next time that the queue is lost */
-                c->renews = start_errand(c, subscribe, NULL) >= 0;
+        if (leave_reply_queue(c, c->before))
+                c->before->name[0] = '\0';
+        if (in_use && !c->renews)
+                c->renews = start_errand(c, open_reply_queue, NULL) >= 0;
 }
 
 /* An errand. */
-static int doubt(cel_ctx *ctx, void *arg)
+static int doubt_reply_queue(cel_ctx *ctx, void *arg)
 {
         const callers *c = arg;
 
         (void)ctx;
-        if (c->subscription)
-                c->driver->doubt(c->subscription);
+        if (c->now->subscription)
+                c->driver->doubt(c->now->subscription);
         return 0;
 }
 
@@ -446,10 +412,11 @@ static void doubt_locked(callers *c, cel_time now)
         if (c->closed || !c->driver->doubt || now.ns < cel_time_add_ms(c->doubted_at, DOUBT_MS_MIN).ns)
                 return;
         c->doubted_at = now;
-        start_errand(c, doubt, NULL); /* if that fails, the next call that waits for long tries again */
+        start_errand(c, doubt_reply_queue,
+                     NULL); /* if that fails, the next call that waits for long tries again */
 }
 
-static int fail(cel_ctx *ctx, int r)
+static int fail_callers(cel_ctx *ctx, int r)
 {
         return cel_fail(ctx, r, "%s", r == CEL_ECLOSED ? "the transport is closed" : cel_error_text(r));
 }
@@ -460,7 +427,7 @@ int callers_await_replies(cel_ctx *ctx, callers *c)
         bool failed;
         int r = 0;
 
-        if (c->subscription)
+        if (c->now->subscription)
                 return 0;
         pthread_mutex_lock(&c->mutex);
         if (c->closed)
@@ -468,12 +435,12 @@ int callers_await_replies(cel_ctx *ctx, callers *c)
         else if (c->replies && cel__errand_has_failed(c->replies)) /* and its callers had left */
                 c->replies = cel_task_unref(c->replies);
         if (r >= 0 && !c->replies)
-                r = start_errand(c, subscribe, &c->replies);
+                r = start_errand(c, open_reply_queue, &c->replies);
         if (r >= 0)
                 task = cel_task_ref(c->replies);
         pthread_mutex_unlock(&c->mutex);
         if (r < 0)
-                return fail(ctx, r);
+                return fail_callers(ctx, r);
 
         r = cel__errands_await(ctx, c->errands, cel_task_ref(task), &failed);
         pthread_mutex_lock(&c->mutex);
@@ -487,7 +454,7 @@ int callers_await_replies(cel_ctx *ctx, callers *c)
 /* --- One for each transport -------------------------------------------------------------------- */
 
 /* The transport is being closed: nobody gets a reply any more. */
-static void on_close(cel__transport_part *part)
+static void on_transport_close(cel__transport_part *part)
 {
         callers *c = cel__container(part, callers, part);
 
@@ -495,44 +462,33 @@ static void on_close(cel__transport_part *part)
         c->closed = true;
         for (size_t i = 0; i < CEL__TABLE_BUCKETS(c->calls); i++)
                 cel__list_for_each (node, &c->calls[i])
-                        finish_locked(cel__container(node, pending_call, node), CEL_ECLOSED);
+                        finish_call_locked(cel__container(node, pending_call, node), CEL_ECLOSED);
         c->replies = cel_task_unref(c->replies);
         pthread_mutex_unlock(&c->mutex);
-        leave_old_one(c);
-        if (c->subscription)
-                leave(c, c->subscription, callers_reply_queue(c));
-        c->subscription = NULL;
+        leave_reply_queue(c, c->before);
+        leave_reply_queue(c, c->now);
         callers_unref(c);
-}
-
-static int callers_new(cel_transport *transport, callers **ret_callers)
-{
-        callers *c = calloc(1, sizeof(*c));
-
-        if (!c)
-                return CEL_ENOMEM;
-        c->part.on_close = on_close;
-        c->driver = cel__transport_driver(transport);
-        c->bus = cel__transport_bus(transport);
-        c->errands = cel__errands_ref(cel__transport_errands(transport));
-        c->refs = 1;
-        c->settings = *cel__transport_settings(transport);
-        pthread_mutex_init(&c->mutex, NULL);
-        cel__table_init(c->calls);
-        *ret_callers = c;
-        return 0;
 }
 
 int callers_of(cel_transport *transport, callers **ret_callers)
 {
         cel__transport_part *part = cel__transport_get_part(transport);
-        callers *c;
 
         if (!part) {
-                int r = callers_new(transport, &c);
+                callers *c = calloc(1, sizeof(*c));
 
-                if (r < 0)
-                        return r;
+                if (!c)
+                        return CEL_ENOMEM;
+                c->part.on_close = on_transport_close;
+                c->driver = cel__transport_driver(transport);
+                c->bus = cel__transport_bus(transport);
+                c->errands = cel__errands_ref(cel__transport_errands(transport));
+                c->refs = 1;
+                c->settings = *cel__transport_settings(transport);
+                c->now = &c->queues[0];
+                c->before = &c->queues[1];
+                pthread_mutex_init(&c->mutex, NULL);
+                cel__table_init(c->calls);
                 part = cel__transport_set_part(transport, &c->part);
                 if (part != &c->part) /* another was quicker */
                         callers_unref(c);
@@ -569,7 +525,7 @@ int callers_expect(cel_ctx *ctx, callers *c, const char *const *allowed_modules,
         pthread_mutex_unlock(&c->mutex);
         if (r == CEL_EFULL)
                 return cel_fail(ctx, r, "%d calls wait for replies already", CALLS_MAX);
-        return r < 0 ? fail(ctx, r) : 0;
+        return r < 0 ? fail_callers(ctx, r) : 0;
 }
 
 void callers_note_sending(callers *c, pending_call *call, cel__interrupt *sending)
@@ -587,22 +543,8 @@ bool callers_is_done(callers *c, const pending_call *call)
         return done;
 }
 
-/* Wait once: for the reply, a sign of life, or the end of the ctx's patience. With the mutex held on entry and exit;
- * it is released meanwhile. */
-static int await_locked(cel_ctx *ctx, callers *c, pending_call *call)
-{
-        cel__wait wait;
-
-        cel__wait_begin(&wait, ctx, "reply");
-        call->wait = &wait;
-        pthread_mutex_unlock(&c->mutex);
-        int r = cel__wait_block(&wait);
-        pthread_mutex_lock(&c->mutex);
-        call->wait = NULL;
-        return r;
-}
-
-/* The same, with an eye on the reply queue. What comes while nobody waits, between two times, counts too. */
+/* Wait for the reply, a sign of life, or the end of the ctx's patience, with an eye on the reply queue. What comes while nobody waits, between
+ * two times, counts too. With the mutex held on entry and exit; it is released meanwhile. */
 static int await_watchfully_locked(cel_ctx *ctx, callers *c, pending_call *call)
 {
         cel_time deadline = cel_ctx_deadline(ctx);
@@ -610,8 +552,14 @@ static int await_watchfully_locked(cel_ctx *ctx, callers *c, pending_call *call)
         for (int64_t ms = SILENCE_MS;; ms *= 2) {
                 CEL_WITHIN_MS(ctx, ms);
                 unsigned arrived = c->arrived, signs = call->signs;
-                int r = await_locked(ctx, c, call);
+                cel__wait wait;
 
+                cel__wait_begin(&wait, ctx, "reply");
+                call->wait = &wait;
+                pthread_mutex_unlock(&c->mutex);
+                int r = cel__wait_block(&wait);
+                pthread_mutex_lock(&c->mutex);
+                call->wait = NULL;
                 if (call->done || call->signs != signs)
                         return 0;
                 if (r != CEL_ETIMEDOUT || cel_ctx_now(ctx).ns >= deadline.ns)
