@@ -6,6 +6,7 @@
 #include "rt/ctx.h"
 #include "rt/runtime.h"
 #include "rt/task.h"
+#include "wire/headers.h"
 
 #include <celadon/log.h>
 #include <stdio.h>
@@ -53,20 +54,17 @@ typedef struct errand {
         void (*free_arg)(void *arg);
 } errand;
 
-/* A copy of a cel_queue, with its strings. Its arguments are the driver's settings, which live as long as the bus. */
-typedef struct declaration {
-        cel_queue queue;
-        cel__errands *errands; /* borrowed, from the errand */
-        char text[];
-} declaration;
-
+/* A queue that is declared. Its errand has one of these, and errands->declared another. */
 typedef struct declared {
-        cel__list node;           /* in errands->declared */
-        cel_task *task;           /* a reference: of the errand that declares it, or did */
-        cel_time at;              /* when that began */
-        cel_time missing_since;   /* of an exchange that is only looked for, if it was not there */
-        bool told;                /* the log was, that it is missing */
-        declaration *declaration; /* owned */
+        cel__list node;         /* in errands->declared */
+        cel__errands *errands;  /* borrowed */
+        cel_task *task;         /* a reference: of the errand that declares it, or did */
+        cel_time at;            /* when that began */
+        cel_time missing_since; /* of an exchange that is only looked for, if it was not there */
+        bool told;              /* the log was, that it is missing */
+        cel_queue
+                queue; /* its strings are in `text`; its arguments are the driver's settings, which live as long as the bus */
+        char text[];
 } declared;
 
 /* --- Life ------------------------------------------------------------------------------------- */
@@ -104,12 +102,11 @@ cel__errands *cel__errands_unref(cel__errands *errands)
         return NULL;
 }
 
-static void forget_locked(cel__errands *errands, declared *d)
+static void forget_declared_locked(cel__errands *errands, declared *d)
 {
         cel__list_remove(&d->node);
         errands->declared_n--;
         cel_task_unref(d->task);
-        free(d->declaration);
         free(d);
 }
 
@@ -120,7 +117,7 @@ void cel__errands_close(cel__errands *errands)
         cel__list_for_each (node, &errands->running)
                 cel_task_cancel(cel__container(node, errand, node)->task);
         while (!cel__list_empty(&errands->declared))
-                forget_locked(errands, cel__container(errands->declared.next, declared, node));
+                forget_declared_locked(errands, cel__container(errands->declared.next, declared, node));
         pthread_mutex_unlock(&errands->mutex);
         cel__errands_unref(errands);
 }
@@ -150,8 +147,8 @@ static int errand_main(cel_ctx *ctx, void *arg)
         return r;
 }
 
-static int start_locked(cel__errands *errands, cel_task_fn fn, void *arg, void (*free_arg)(void *arg),
-                        cel_task **ret_task)
+static int start_errand_locked(cel__errands *errands, cel_task_fn fn, void *arg, void (*free_arg)(void *arg),
+                               cel_task **ret_task)
 {
         cel_runtime *runtime = errands->loop->runtime;
 
@@ -181,7 +178,7 @@ int cel__errands_start(cel__errands *errands, cel_task_fn fn, void *arg, void (*
                        cel_task **ret_task)
 {
         pthread_mutex_lock(&errands->mutex);
-        int r = start_locked(errands, fn, arg, free_arg, ret_task);
+        int r = start_errand_locked(errands, fn, arg, free_arg, ret_task);
         pthread_mutex_unlock(&errands->mutex);
         return r;
 }
@@ -191,7 +188,7 @@ bool cel__errand_has_failed(cel_task *task)
         return cel_future_done(cel_task_future(task)) && cel_task_future(task)->status < 0;
 }
 
-static int fail(cel_ctx *ctx, int r)
+static int fail_errand(cel_ctx *ctx, int r)
 {
         return cel_fail(ctx, r, "%s",
                         r == CEL_ECLOSED ? "the transport is closed"
@@ -206,7 +203,7 @@ int cel__errands_await(cel_ctx *ctx, cel__errands *errands, cel_task *task, bool
         *ret_failed = cel__errand_has_failed(task);
         cel_task_unref(task);
         if (*ret_failed && errands->closed)
-                return fail(ctx, CEL_ECLOSED);
+                return fail_errand(ctx, CEL_ECLOSED);
         bool late = r == CEL_ETIMEDOUT && !*ret_failed && !errands->closed;
         return late && errands->driver->timed_out ? errands->driver->timed_out(ctx, errands->bus) : r;
 }
@@ -225,18 +222,13 @@ static bool same_text(const char *a, const char *b)
         return strcmp(a ? a : "", b ? b : "") == 0;
 }
 
-static bool same_queue(const cel_queue *a, const cel_queue *b)
-{
-        return same_text(a->name, b->name) && same_text(a->exchange, b->exchange) &&
-               same_text(a->binding_key, b->binding_key);
-}
-
-static declared *find_locked(cel__errands *errands, const cel_queue *queue)
+static declared *find_declared_locked(cel__errands *errands, const cel_queue *queue)
 {
         cel__list_for_each (node, &errands->declared) {
                 declared *d = cel__container(node, declared, node);
 
-                if (same_queue(&d->declaration->queue, queue))
+                if (same_text(d->queue.name, queue->name) && same_text(d->queue.exchange, queue->exchange) &&
+                    same_text(d->queue.binding_key, queue->binding_key))
                         return d;
         }
         return NULL;
@@ -257,16 +249,18 @@ static size_t text_bytes(const char *text)
         return text ? strlen(text) + 1 : 0;
 }
 
-static declaration *copy(cel__errands *errands, const cel_queue *queue)
+/* NULL: memory is out. */
+static declared *declared_new(cel__errands *errands, const cel_queue *queue)
 {
-        declaration *d = malloc(sizeof(*d) + text_bytes(queue->name) + text_bytes(queue->exchange) +
-                                text_bytes(queue->binding_key));
-        char *to = d ? d->text : NULL;
+        declared *d = malloc(sizeof(*d) + text_bytes(queue->name) + text_bytes(queue->exchange) +
+                             text_bytes(queue->binding_key));
 
         if (!d)
                 return NULL;
-        d->errands = errands;
-        d->queue = *queue;
+        char *to = d->text;
+        *d = (declared){.errands = errands,
+                        .at = cel_clock_now(cel__runtime_clock(errands->loop->runtime)),
+                        .queue = *queue};
         d->queue.name = put_text(&to, queue->name);
         d->queue.exchange = put_text(&to, queue->exchange);
         d->queue.binding_key = put_text(&to, queue->binding_key);
@@ -279,9 +273,10 @@ static bool only_looks(const cel_queue *queue)
         return queue->exchange_awaited && !queue->name;
 }
 
-static int declare(cel_ctx *ctx, void *arg)
+/* An errand. */
+static int declare_at_bus(cel_ctx *ctx, void *arg)
 {
-        const declaration *d = arg;
+        const declared *d = arg;
         const cel__errands *errands = d->errands;
 
         if (only_looks(&d->queue))
@@ -294,95 +289,68 @@ static int declare(cel_ctx *ctx, void *arg)
         return r >= 0 && is_new ? cel_sleep_ms(ctx, BINDING_MS) : r;
 }
 
-/* Remember it, unless there is no room: then it is declared again next time. */
-static void remember_locked(cel__errands *errands, const cel_queue *queue, const declared *before,
-                            cel_task *task)
+/* Start the errand, and remember the queue, unless there is no room: then it is declared again next time. `missing_since` and `told` are
+ * those of the last look, if that was in vain. */
+static int start_declaring_locked(cel__errands *errands, const cel_queue *queue, cel_time missing_since,
+                                  bool told, cel_task **ret_task)
 {
-        declared *d = errands->declared_n < DECLARED_MAX ? calloc(1, sizeof(*d)) : NULL;
-        declaration *kept = d ? copy(errands, queue) : NULL;
+        declared *d = declared_new(errands, queue);
+        int r = d ? start_errand_locked(errands, declare_at_bus, d, free, ret_task) : CEL_ENOMEM;
 
-        if (!kept) {
+        if (r < 0) {
                 free(d);
-                return;
+                return r;
         }
-        d->declaration = kept;
-        d->at = cel_clock_now(cel__runtime_clock(errands->loop->runtime));
-        d->missing_since = before->missing_since.ns ? before->missing_since : d->at;
-        d->told = before->told;
-        d->task = cel_task_ref(task);
-        cel__list_append(&errands->declared, &d->node);
-        errands->declared_n++;
+        d = errands->declared_n < DECLARED_MAX ? declared_new(errands, queue) : NULL;
+        if (d) {
+                d->missing_since = missing_since.ns ? missing_since : d->at;
+                d->told = told;
+                d->task = cel_task_ref(*ret_task);
+                cel__list_append(&errands->declared, &d->node);
+                errands->declared_n++;
+        }
+        return 0;
 }
 
-/* `before` is how long it was missing, if it was when it was last looked for. */
-static int start_declaring_locked(cel__errands *errands, const cel_queue *queue, const declared *before,
-                                  cel_task **ret_task)
+/* Does the result of the last look for an exchange still hold? */
+static bool look_holds(const cel__errands *errands, const declared *d, int result)
 {
-        declaration *d = copy(errands, queue);
-
-        if (!d)
-                return CEL_ENOMEM;
-        int r = start_locked(errands, declare, d, free, ret_task);
-        if (r < 0)
-                free(d);
-        else
-                remember_locked(errands, queue, before, *ret_task);
-        return r;
-}
-
-/* Was it there when it was looked for, and may be gone? */
-static bool is_to_be_looked_for(const cel__errands *errands, const declared *d)
-{
-        int64_t age_ms = (cel_clock_now(cel__runtime_clock(errands->loop->runtime)).ns - d->at.ns) /
-                         CEL_NS_PER_MS;
-
-        return only_looks(&d->declaration->queue) &&
-               (d->declaration->queue.fanout || is_settling(errands, age_ms + 1));
-}
-
-/* Was it looked for, and not found? */
-static bool was_missing(const declared *d)
-{
-        return only_looks(&d->declaration->queue) && cel_future_done(cel_task_future(d->task)) &&
-               cel_task_future(d->task)->status == CEL_ENOTFOUND;
-}
-
-/* Is it still as good as known to be missing? */
-static bool is_missing(const cel__errands *errands, const declared *d)
-{
-        if (!was_missing(d) || !d->declaration->queue.fanout || !errands->driver->inspect_exchange)
-                return false;
         int64_t now_ns = cel_clock_now(cel__runtime_clock(errands->loop->runtime)).ns;
-        int64_t missing_ms = (d->at.ns - d->missing_since.ns) / CEL_NS_PER_MS;
-        int64_t age_ms = (now_ns - d->at.ns) / CEL_NS_PER_MS, rest_ms = missing_ms / 4;
+        int64_t age_ms = (now_ns - d->at.ns) / CEL_NS_PER_MS;
+        int64_t rest_ms = (d->at.ns - d->missing_since.ns) / CEL_NS_PER_MS / 4;
 
         rest_ms = rest_ms < LOOK_MS_MIN ? LOOK_MS_MIN : rest_ms > LOOK_MS_MAX ? LOOK_MS_MAX : rest_ms;
-        return age_ms < rest_ms && !is_settling(errands, age_ms + 1);
+        bool holds = d->queue.fanout ? result == CEL_ENOTFOUND && errands->driver->inspect_exchange &&
+                                               age_ms < rest_ms
+                                     : result >= 0;
+        return holds && !is_settling(errands, age_ms + 1);
 }
 
 /* Find or start what declares it. Returns 1 when it is declared already. */
-static int begin(cel__errands *errands, const cel_queue *queue, cel_task **ret_task)
+static int begin_declaring(cel__errands *errands, const cel_queue *queue, cel_task **ret_task)
 {
-        declared before = {0};
+        cel_time missing_since = {0};
+        bool told = false;
         int r = 0;
 
         pthread_mutex_lock(&errands->mutex);
-        declared *d = find_locked(errands, queue);
-        bool done = d && cel_future_done(cel_task_future(d->task)), missing = d && is_missing(errands, d);
-        if (done && !missing && (is_to_be_looked_for(errands, d) || cel__errand_has_failed(d->task))) {
-                if (was_missing(d))
-                        before = *d;
-                forget_locked(errands, d);
+        declared *d = find_declared_locked(errands, queue);
+        bool done = d && cel_future_done(cel_task_future(d->task));
+        int result = done ? cel_task_future(d->task)->status : 0;
+        if (done && (only_looks(&d->queue) ? !look_holds(errands, d, result) : result < 0)) {
+                if (only_looks(&d->queue) && result == CEL_ENOTFOUND) {
+                        missing_since = d->missing_since;
+                        told = d->told;
+                }
+                forget_declared_locked(errands, d);
                 d = NULL;
         }
         if (errands->closed)
                 r = CEL_ECLOSED;
-        else if (missing)
-                r = CEL_ENOTFOUND;
         else if (!d)
-                r = start_declaring_locked(errands, queue, &before, ret_task);
+                r = start_declaring_locked(errands, queue, missing_since, told, ret_task);
         else if (done)
-                r = 1;
+                r = result < 0 ? result : 1;
         else
                 *ret_task = cel_task_ref(d->task);
         pthread_mutex_unlock(&errands->mutex);
@@ -393,9 +361,9 @@ static int begin(cel__errands *errands, const cel_queue *queue, cel_task **ret_t
 static void forget_declared(cel__errands *errands, const cel_queue *queue)
 {
         pthread_mutex_lock(&errands->mutex);
-        declared *d = find_locked(errands, queue);
+        declared *d = find_declared_locked(errands, queue);
         if (d && cel_future_done(cel_task_future(d->task)))
-                forget_locked(errands, d);
+                forget_declared_locked(errands, d);
         pthread_mutex_unlock(&errands->mutex);
 }
 
@@ -407,10 +375,10 @@ static int declare_once(cel_ctx *ctx, cel__errands *errands, const cel_queue *qu
 {
         cel_task *task;
         bool failed;
-        int r = begin(errands, queue, &task);
+        int r = begin_declaring(errands, queue, &task);
 
         if (r != 0)
-                return r < 0 ? fail(ctx, r) : 0;
+                return r < 0 ? fail_errand(ctx, r) : 0;
         r = cel__errands_await(ctx, errands, task, &failed);
         if (failed && !(r == CEL_ENOTFOUND && only_looks(queue)))
                 forget_declared(errands, queue);
@@ -419,22 +387,58 @@ static int declare_once(cel_ctx *ctx, cel__errands *errands, const cel_queue *qu
 
 /* --- Publishing ------------------------------------------------------------------------------- */
 
+cel_message cel__oslo_message(const char *exchange, const char *routing_key, const cel__buf *body)
+{
+        static const cel_headers none = {0}; /* present, and empty */
+
+        return (cel_message){.exchange = exchange,
+                             .routing_key = routing_key,
+                             .content_type = "application/json",
+                             .content_encoding = "utf-8",
+                             .headers = &none,
+                             .delivery_mode = 2,
+                             .has_priority = true,
+                             .body = cel__buf_head(body),
+                             .body_bytes = cel__buf_used(body)};
+}
+
+/* What becomes of a message that no queue takes. */
+typedef enum untaken {
+        UNTAKEN_DROPPED,  /* the bus is not asked whether one does */
+        UNTAKEN_SETTLING, /* sent again for TAKERS_MS after a reconnect; else dropped */
+        UNTAKEN_REPEATED, /* sent again until the deadline */
+        UNTAKEN_DECLARED, /* its queue is declared again: a broker may lose its queues, and not tell */
+        UNTAKEN_FAILS,    /* its sender wants to know */
+} untaken;
+
+static const struct {
+        untaken untaken;
+        bool expires; /* nobody wants it after the ctx's deadline */
+} kinds[] = {
+        [CEL__SEND_NOTIFICATION] = {.untaken = UNTAKEN_DECLARED},
+        [CEL__SEND_CALL] = {.untaken = UNTAKEN_REPEATED, .expires = true},
+        [CEL__SEND_MANDATORY_CALL] = {.untaken = UNTAKEN_FAILS, .expires = true},
+        [CEL__SEND_CAST] = {.untaken = UNTAKEN_SETTLING},
+        [CEL__SEND_MANDATORY_CAST] = {.untaken = UNTAKEN_FAILS},
+        [CEL__SEND_FANOUT] = {.untaken = UNTAKEN_DROPPED},
+};
+
 /* Is it to be known whether a queue takes it? */
 static bool wants_taker(const cel__errands *errands, const cel__publishing *p)
 {
-        if (p->patient || (p->queue && p->queue->name))
-                return true;
-        return p->queue && !p->queue->fanout && is_settling(errands, TAKERS_MS);
+        untaken what = kinds[p->kind].untaken;
+
+        return what == UNTAKEN_SETTLING ? is_settling(errands, TAKERS_MS) : what != UNTAKEN_DROPPED;
 }
 
 static int publish_once(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p)
 {
-        cel_message message = *p->message;
+        cel_message message = p->message;
         char expiration[CEL__DIGITS_BYTES];
 
         if (errands->closed)
-                return fail(ctx, CEL_ECLOSED);
-        if (p->expires) {
+                return fail_errand(ctx, CEL_ECLOSED);
+        if (kinds[p->kind].expires) {
                 int64_t left_ns = cel_ctx_deadline(ctx).ns - cel__ctx_about_now(ctx).ns;
                 int64_t left_ms = left_ns > 0 ? (left_ns + CEL_NS_PER_MS - 1) / CEL_NS_PER_MS : 0;
 
@@ -452,16 +456,10 @@ typedef struct trial {
         int64_t pause_ms; /* the last one */
 } trial;
 
-/* A queue was declared, and it is not there; or its exchange. */
-static bool is_gone(const cel__publishing *p, int r)
-{
-        return p->queue && (r == CEL_ENOTFOUND || (r == CEL_EUNROUTABLE && p->queue->name));
-}
-
-static int await_up(cel_ctx *ctx, cel__errands *errands, unsigned *attempts)
+static int await_bus_up(cel_ctx *ctx, cel__errands *errands, unsigned *attempts)
 {
         if (errands->closed)
-                return fail(ctx, CEL_ECLOSED);
+                return fail_errand(ctx, CEL_ECLOSED);
         return errands->driver->await_up ? errands->driver->await_up(ctx, errands->bus, attempts) : 0;
 }
 
@@ -469,10 +467,10 @@ static int await_up(cel_ctx *ctx, cel__errands *errands, unsigned *attempts)
 static int find_no_taker(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p)
 {
         const char *exchange = p->queue->exchange;
-        bool waits = p->flags & CEL_PUBLISH_MANDATORY || wants_taker(errands, p);
+        bool waits = wants_taker(errands, p);
 
         pthread_mutex_lock(&errands->mutex);
-        declared *d = find_locked(errands, p->queue);
+        declared *d = find_declared_locked(errands, p->queue);
         bool told = d && d->told;
         if (d)
                 d->told = true;
@@ -485,13 +483,13 @@ static int find_no_taker(cel_ctx *ctx, cel__errands *errands, const cel__publish
         return waits ? cel_fail(ctx, CEL_EUNROUTABLE, "there is no exchange \"%s\"", exchange) : 0;
 }
 
-static int attempt(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p, trial *t)
+static int declare_and_publish(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p, trial *t)
 {
-        int r = await_up(ctx, errands, p->retry < 0 ? NULL : &t->attempts);
+        int r = await_bus_up(ctx, errands, p->retry < 0 ? NULL : &t->attempts);
         cel_time deadline = cel_ctx_deadline(ctx);
         CEL_WITHIN_MS(ctx, p->retry < 0 ? INT64_MAX : ATTEMPT_MS);
 
-        if (r >= 0 && p->queue)
+        if (r >= 0)
                 r = declare_once(ctx, errands, p->queue);
         if (r == CEL_ENOTFOUND && only_looks(p->queue))
                 return find_no_taker(ctx, errands, p);
@@ -519,10 +517,16 @@ static int await_taker(cel_ctx *ctx, trial *t, int refusal)
         return r == CEL_ETIMEDOUT ? cel_fail(ctx, r, "%s", why) : r;
 }
 
-/* Judge the result `r` of an attempt. Returns 0: try again. */
-static int respond(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p, trial *t, int r)
+/* An attempt has failed with `r`. Returns 0: try again. */
+static int prepare_next_attempt(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p, trial *t,
+                                int r)
 {
-        if (is_gone(p, r) && t->missing++ < MISSING_MAX) {
+        untaken what = kinds[p->kind].untaken;
+
+        if (r == CEL_ENOTFOUND ||
+            (r == CEL_EUNROUTABLE && what == UNTAKEN_DECLARED)) { /* exchange or queue is gone */
+                if (t->missing++ >= MISSING_MAX)
+                        return r;
                 forget_declared(errands, p->queue);
                 return 0;
         }
@@ -531,11 +535,10 @@ static int respond(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p
                         atomic_fetch_add(p->sent_again, 1);
                 return 0;
         }
-        if (r == CEL_ENACK)
-                return p->retry != 0 && is_settling(errands, LEADERS_MS) ? await_taker(ctx, t, r) : r;
-        /* Unless its sender wants to know: then it is sent again, until it is as well not to know. */
-        bool asked = p->flags & CEL_PUBLISH_MANDATORY || (p->queue && p->queue->name);
-        return r == CEL_EUNROUTABLE && !asked ? await_taker(ctx, t, r) : r;
+        if ((r == CEL_EUNROUTABLE && what != UNTAKEN_FAILS) ||
+            (r == CEL_ENACK && p->retry != 0 && is_settling(errands, LEADERS_MS)))
+                return await_taker(ctx, t, r);
+        return r;
 }
 
 int cel__errands_publish(cel_ctx *ctx, cel__errands *errands, const cel__publishing *p)
@@ -543,11 +546,11 @@ int cel__errands_publish(cel_ctx *ctx, cel__errands *errands, const cel__publish
         trial t = {.attempts = (unsigned)p->retry + 1};
 
         for (;;) {
-                int r = attempt(ctx, errands, p, &t);
+                int r = declare_and_publish(ctx, errands, p, &t);
 
                 if (r >= 0)
                         return r;
-                r = respond(ctx, errands, p, &t, r);
+                r = prepare_next_attempt(ctx, errands, p, &t, r);
                 if (r < 0)
                         return r;
         }
@@ -557,5 +560,5 @@ int cel__errands_await_bus(cel_ctx *ctx, cel__errands *errands, int retry)
 {
         unsigned attempts = (unsigned)retry + 1;
 
-        return await_up(ctx, errands, retry < 0 ? NULL : &attempts);
+        return await_bus_up(ctx, errands, retry < 0 ? NULL : &attempts);
 }

@@ -7,6 +7,7 @@
 #ifndef CEL_DRIVER_ERRANDS_H
 #define CEL_DRIVER_ERRANDS_H
 
+#include "base/buf.h"
 #include "driver/driver.h"
 
 #include <celadon/task.h>
@@ -50,21 +51,31 @@ static inline int cel__retries(int option, int otherwise)
         return option == 0 ? otherwise : option == CEL_RETRY_NEVER ? 0 : option;
 }
 
+/* A body as oslo.messaging sends it. The message borrows all. */
+cel_message cel__oslo_message(const char *exchange, const char *routing_key, const cel__buf *body);
+
+/* The table `kinds` in errands.c says what becomes of each when no queue takes it. */
+typedef enum cel__publishing_kind {
+        CEL__SEND_NOTIFICATION,
+        CEL__SEND_CALL, /* its ctx has a deadline */
+        CEL__SEND_MANDATORY_CALL,
+        CEL__SEND_CAST,
+        CEL__SEND_MANDATORY_CAST,
+        CEL__SEND_FANOUT,
+} cel__publishing_kind;
+
 /* A message on its way. */
 typedef struct cel__publishing {
-        const cel_queue *queue; /* what is declared before; NULL: nothing */
-        const cel_message *message;
-        unsigned flags; /* as of cel__driver_publish() */
+        cel__publishing_kind kind;
+        const cel_queue *queue; /* is declared before, or its exchange looked for */
+        cel_message message;
+        unsigned flags; /* as of cel__driver_publish(); CEL_PUBLISH_MANDATORY follows from the kind */
         int retry; /* how often to try again to connect, or to send what may have been lost; below zero: forever */
-        bool expires; /* it is a call, which nobody wants after the ctx's deadline */
-        bool patient; /* while no queue takes it, try again until the deadline, which there is then */
         _Atomic uint64_t *sent_again; /* counted here, unless NULL */
 } cel__publishing;
 
-/* Where an exchange is awaited that is not there, nobody takes the message: it is sent when somebody does, or dropped as if a queue
- * was missing. Publish until it is known to have arrived, or has been tried often enough. A message for a queue that is declared before
- * arrives there, or that is an error: a broker may lose its queues, and not tell. Another one that no queue takes is sent
- * again while the bus is settling.
+/* Publish until the message is known to have arrived, or has been tried often enough. Where an exchange is awaited that is not there, that is
+ * as if no queue took the message.
  * Errors: as cel_publish(), driver->declare, cel__errands_await_bus(); CEL_EFULL. */
 int cel__errands_publish(cel_ctx *ctx, cel__errands *errands, const cel__publishing *publishing);
 

@@ -42,8 +42,9 @@ static int cast_to_all(cel_ctx *ctx, void *arg)
         const cel_queue exchange = {.exchange = "t_fanout", .fanout = true, .exchange_awaited = true};
 
         return cel__errands_publish(ctx, cel__transport_errands(w->transport),
-                                    &(cel__publishing){.queue = &exchange,
-                                                       .message = &(cel_message){.exchange = "t_fanout"},
+                                    &(cel__publishing){.kind = CEL__SEND_FANOUT,
+                                                       .queue = &exchange,
+                                                       .message = {.exchange = "t_fanout"},
                                                        .retry = -1});
 }
 

@@ -116,13 +116,10 @@ static int publish(cel_ctx *ctx, const cel_notifier *notifier, const char *topic
                    const cel__buf *body)
 {
         const notifier_core *core = notifier->core;
-        cel_auto(cel_headers) *headers = NULL;
         char key[256];
 
         if (snprintf(key, sizeof(key), "%s.%s", topic, priority) >= (int)sizeof(key))
                 return cel_fail(ctx, CEL_EINVAL, "topic \"%s\" is longer than AMQP allows", topic);
-        if (cel_headers_new(&headers) < 0)
-                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         cel_queue queue = {.name = key,
                            .exchange = core->exchange,
                            .binding_key = key,
@@ -130,16 +127,10 @@ static int publish(cel_ctx *ctx, const cel_notifier *notifier, const char *topic
                            .auto_delete = core->settings.auto_delete,
                            .arguments = core->settings.arguments,
                            .as_it_is = true};
-        cel_message message = {.exchange = core->exchange,
-                               .routing_key = key,
-                               .content_type = "application/json",
-                               .content_encoding = "utf-8",
-                               .headers = headers, /* present, and empty */
-                               .delivery_mode = 2,
-                               .has_priority = true,
-                               .body = cel__buf_head(body),
-                               .body_bytes = cel__buf_used(body)};
-        cel__publishing publishing = {.queue = &queue, .message = &message, .retry = notifier->retry};
+        cel__publishing publishing = {.kind = CEL__SEND_NOTIFICATION,
+                                      .queue = &queue,
+                                      .message = cel__oslo_message(core->exchange, key, body),
+                                      .retry = notifier->retry};
         return cel__errands_publish(ctx, core->errands, &publishing);
 }
 

@@ -2,9 +2,9 @@
  *
  * Replies, and signs of life of long calls. A reply that waits for its queue holds a
  * task and nothing else: the handler's place has been given to the next request by then. */
+#include "driver/errands.h"
 #include "rpc/server.h"
 #include "rt/ctx.h"
-#include "wire/headers.h"
 #include "wire/reply.h"
 
 #include <celadon/log.h>
@@ -38,16 +38,7 @@ static int encode(const cel_request *request, json_t *result, bool ending, cel__
 static int publish(cel_ctx *ctx, const cel_request *request, const cel__buf *body)
 {
         const cel_rpc_server *server = request->server;
-        static const cel_headers none = {0}; /* present, and empty */
-        const cel_message message = {.exchange = "",
-                                     .routing_key = request->wire.reply_queue,
-                                     .content_type = "application/json",
-                                     .content_encoding = "utf-8",
-                                     .headers = &none,
-                                     .delivery_mode = 2,
-                                     .has_priority = true,
-                                     .body = cel__buf_head(body),
-                                     .body_bytes = cel__buf_used(body)};
+        const cel_message message = cel__oslo_message("", request->wire.reply_queue, body);
 
         return cel__driver_publish(ctx, server->driver, server->bus, &message,
                                    CEL__PUBLISH_REPLY |

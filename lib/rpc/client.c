@@ -4,7 +4,6 @@
  * callers.c. */
 #include "driver/convert.h"
 #include "rpc/callers.h"
-#include "wire/headers.h"
 #include "wire/request.h"
 #include "wire/version.h"
 
@@ -217,26 +216,16 @@ static int encode(cel_ctx *ctx, const callers *c, outgoing *s, const pending_cal
 /* With `awaited`, a reply is waited for until the ctx's deadline. */
 static int deliver(cel_ctx *ctx, callers *c, const outgoing *s, bool awaited)
 {
-        static const cel_headers none = {0}; /* present, and empty */
-        bool fanout = s->settings->fanout, mandatory = s->settings->mandatory && !fanout;
-        const cel_queue exchange = {.exchange = s->exchange, .fanout = fanout, .exchange_awaited = true};
-        cel_message message = {.exchange = s->exchange,
-                               .routing_key = s->routing_key,
-                               .content_type = "application/json",
-                               .content_encoding = "utf-8",
-                               .headers = &none,
-                               .delivery_mode = 2,
-                               .has_priority = true,
-                               .body = cel__buf_head(&s->body),
-                               .body_bytes = cel__buf_used(&s->body)};
+        const settings *to = s->settings;
+        const cel_queue exchange = {.exchange = s->exchange, .fanout = to->fanout, .exchange_awaited = true};
         cel__publishing publishing = {
+                .kind = to->fanout ? CEL__SEND_FANOUT
+                        : awaited  ? (to->mandatory ? CEL__SEND_MANDATORY_CALL : CEL__SEND_CALL)
+                                   : (to->mandatory ? CEL__SEND_MANDATORY_CAST : CEL__SEND_CAST),
                 .queue = &exchange,
-                .message = &message,
-                .flags = (mandatory ? CEL_PUBLISH_MANDATORY : 0) |
-                         (awaited && !s->settings->waits_out_alarms ? CEL__PUBLISH_CALL : 0),
-                .retry = s->settings->retry,
-                .expires = awaited,
-                .patient = awaited && !mandatory,
+                .message = cel__oslo_message(s->exchange, s->routing_key, &s->body),
+                .flags = awaited && !to->waits_out_alarms ? CEL__PUBLISH_CALL : 0,
+                .retry = to->retry,
                 .sent_again = &callers_get_counts(c)->sent_again};
         return cel__errands_publish(ctx, callers_errands(c), &publishing);
 }
