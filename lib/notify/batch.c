@@ -9,7 +9,7 @@
 #include <strings.h>
 
 /* The settlement that follows from the handler's result. */
-static cel_settlement verdict(cel_ctx *ctx, const cel_notification_listener *listener, int result)
+static cel_settlement settlement_of(cel_ctx *ctx, const cel_notification_listener *listener, int result)
 {
         if (result == CEL_HANDLED || result == CEL_PASSED_ON)
                 return CEL_SETTLE_ACK;
@@ -24,10 +24,10 @@ static cel_settlement verdict(cel_ctx *ctx, const cel_notification_listener *lis
         return listener->allow_requeue || result == CEL_ECANCELED ? CEL_SETTLE_REQUEUE : CEL_SETTLE_ACK;
 }
 
-static void settle(cel_ctx *ctx, job *j, int result)
+static void settle_job(cel_ctx *ctx, job *j, int result)
 {
         j->passed_on = result == CEL_PASSED_ON;
-        job_end(j, verdict(ctx, j->listener, result));
+        job_end(j, settlement_of(ctx, j->listener, result));
 }
 
 static void handle_invalid(cel_ctx *ctx, job *j)
@@ -36,7 +36,7 @@ static void handle_invalid(cel_ctx *ctx, job *j)
         const cel_message *message = j->arrival.delivery.message;
 
         if (listener->on_invalid) {
-                settle(ctx, j, listener->on_invalid(ctx, message, j->error, j->why, listener->arg));
+                settle_job(ctx, j, listener->on_invalid(ctx, message, j->error, j->why, listener->arg));
                 return;
         }
         cel_error(ctx, "NOTIFICATION-INVALID", "queue %s: a message is no notification and is rejected: %s",
@@ -57,32 +57,28 @@ static void handle_one(cel_ctx *ctx, job *j)
                 if (j->endpoints & (cel__endpoint_set)1 << e)
                         result = endpoint->on_notification(ctx, &j->notification, endpoint->arg);
         }
-        settle(ctx, j, result);
+        settle_job(ctx, j, result);
 }
 
 /* --- Several ---------------------------------------------------------------------------------- */
 
-/* Call endpoint `e` with those of `n` jobs that it wants, together. */
-static int call_endpoint(cel_ctx *ctx, const cel_notification_listener *listener, job *const *jobs,
-                         unsigned n, unsigned e, const cel_notification **wanted)
-{
-        const cel__endpoint *endpoint = &listener->endpoints.list[e];
-        unsigned wanted_n = 0;
-
-        for (unsigned i = 0; i < n; i++)
-                if (jobs[i]->endpoints & (cel__endpoint_set)1 << e)
-                        wanted[wanted_n++] = &jobs[i]->notification;
-        return wanted_n == 0 ? CEL_HANDLED : endpoint->on_batch(ctx, wanted, wanted_n, endpoint->arg);
-}
-
+/* Call each endpoint with those of `n` jobs that it wants, together. */
 static void handle_group(cel_ctx *ctx, const cel_notification_listener *listener, job **jobs, unsigned n,
                          const cel_notification **wanted)
 {
         int result = CEL_HANDLED;
 
-        for (unsigned e = 0; e < listener->endpoints.n && result == CEL_HANDLED; e++)
-                result = call_endpoint(ctx, listener, jobs, n, e, wanted);
-        cel_settlement how = verdict(ctx, listener, result);
+        for (unsigned e = 0; e < listener->endpoints.n && result == CEL_HANDLED; e++) {
+                const cel__endpoint *endpoint = &listener->endpoints.list[e];
+                unsigned wanted_n = 0;
+
+                for (unsigned i = 0; i < n; i++)
+                        if (jobs[i]->endpoints & (cel__endpoint_set)1 << e)
+                                wanted[wanted_n++] = &jobs[i]->notification;
+                if (wanted_n > 0)
+                        result = endpoint->on_batch(ctx, wanted, wanted_n, endpoint->arg);
+        }
+        cel_settlement how = settlement_of(ctx, listener, result);
         for (unsigned i = 0; i < n; i++) {
                 jobs[i]->passed_on = result == CEL_PASSED_ON;
                 job_end(jobs[i], how);
@@ -90,7 +86,7 @@ static void handle_group(cel_ctx *ctx, const cel_notification_listener *listener
 }
 
 /* Bring the jobs of the first one's priority to the front, all in their order. Returns how many there are. */
-static unsigned gather(job **jobs, unsigned n, job **others)
+static unsigned gather_priority(job **jobs, unsigned n, job **others)
 {
         const char *priority = jobs[0]->notification.priority;
         unsigned same_n = 0, others_n = 0;
@@ -116,7 +112,7 @@ static void handle_several(cel_ctx *ctx, batch *b)
                         job_end(b->jobs[done], CEL_SETTLE_REQUEUE);
                         continue;
                 }
-                n = gather(&b->jobs[done], b->n - done, room);
+                n = gather_priority(&b->jobs[done], b->n - done, room);
                 handle_group(ctx, b->listener, &b->jobs[done], n, room);
         }
 }
@@ -124,7 +120,7 @@ static void handle_several(cel_ctx *ctx, batch *b)
 /* --- A task ----------------------------------------------------------------------------------- */
 
 /* Deserialize the jobs of a batch, and settle those with which that fails, and those that no filter lets pass. */
-static void deserialize(cel_ctx *ctx, batch *b)
+static void deserialize_batch(cel_ctx *ctx, batch *b)
 {
         unsigned kept = 0, wanted = 0;
 
@@ -132,7 +128,7 @@ static void deserialize(cel_ctx *ctx, batch *b)
                 int r = job_deserialize(ctx, b->jobs[i]);
 
                 if (r < 0)
-                        settle(ctx, b->jobs[i], r);
+                        settle_job(ctx, b->jobs[i], r);
                 else
                         b->jobs[kept++] = b->jobs[i];
         }
@@ -148,25 +144,20 @@ static void deserialize(cel_ctx *ctx, batch *b)
         b->n = wanted;
 }
 
-static void handle_valid(cel_ctx *ctx, batch *b)
-{
-        if (is_deserializing(b->listener))
-                deserialize(ctx, b);
-        if (b->listener->endpoints.list[0].on_batch)
-                handle_several(ctx, b);
-        else if (b->n > 0)
-                handle_one(ctx, b->jobs[0]);
-}
-
 int batch_work(cel_ctx *ctx, void *arg)
 {
         batch *b = arg;
         cel_notification_listener *listener = b->listener;
+        bool valid = b->jobs[0]->valid;
 
-        if (!b->jobs[0]->valid)
+        if (valid && is_deserializing(listener))
+                deserialize_batch(ctx, b);
+        if (!valid)
                 handle_invalid(ctx, b->jobs[0]);
-        else
-                handle_valid(ctx, b);
+        else if (listener->endpoints.list[0].on_batch)
+                handle_several(ctx, b);
+        else if (b->n > 0)
+                handle_one(ctx, b->jobs[0]);
         free(b);
         listener->running--;
         if (listener->open || !cel__list_empty(&listener->intake.waiting))

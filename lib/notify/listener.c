@@ -38,60 +38,46 @@ static const char *const default_topics[] = {"notifications", NULL};
 
 /* Queues and exchange are the senders', who have declared them or will: they are looked for and waited for. A pool is the listener's
  * own, and outlives the broker. Whoever insists on durable ones has all declared at once. */
-typedef struct lister {
-        cel_ctx *ctx;
-        const cel__driver_settings *settings;
-        const cel_notification_listener_options *options;
-        const char *const *priorities;
-        cel__queue_list *list;
-} lister;
-
-static int add(lister *l, const char *exchange, const char *topic, const char *priority)
+static int list_topic(cel_ctx *ctx, const cel__driver_settings *settings,
+                      const cel_notification_listener_options *o, const char *const *priorities,
+                      const char *exchange, const char *topic, cel__queue_list *list)
 {
-        const cel_notification_listener_options *o = l->options;
-        cel__queue_list *list = l->list;
+        bool insists = o->durable || settings->durable, single = o->single_active_consumer;
 
-        if (list->n == NAMES_MAX)
-                return cel_fail(l->ctx, CEL_EINVAL, "topics times priorities exceeds %d", NAMES_MAX);
-        char *key = list->keys[list->n];
-        if (snprintf(key, sizeof(list->keys[0]), "%s.%s", topic, priority) >= (int)sizeof(list->keys[0]))
-                return cel_fail(l->ctx, CEL_EINVAL, "topic \"%s\" is longer than AMQP allows", topic);
-        bool insists = o->durable || l->settings->durable, single = o->single_active_consumer;
-        list->queues[list->n++] = (cel_queue){.name = o->pool ? o->pool : key,
-                                              .exchange = exchange ? exchange : "openstack",
-                                              .binding_key = key,
-                                              .durable = o->pool || insists,
-                                              .auto_delete = o->auto_delete || l->settings->auto_delete,
-                                              .arguments = l->settings->arguments,
-                                              .as_it_is = !single,
-                                              .awaited = !o->pool && !insists && !single,
-                                              .exchange_awaited = !insists};
+        topic = topic ? topic : default_topics[0];
+        for (const char *const *p = priorities; *p; p++) {
+                if (list->n == NAMES_MAX)
+                        return cel_fail(ctx, CEL_EINVAL, "topics times priorities exceeds %d", NAMES_MAX);
+                char *key = list->keys[list->n];
+                if (snprintf(key, sizeof(list->keys[0]), "%s.%s", topic, *p) >= (int)sizeof(list->keys[0]))
+                        return cel_fail(ctx, CEL_EINVAL, "topic \"%s\" is longer than AMQP allows", topic);
+                list->queues[list->n++] = (cel_queue){.name = o->pool ? o->pool : key,
+                                                      .exchange = exchange ? exchange : "openstack",
+                                                      .binding_key = key,
+                                                      .durable = o->pool || insists,
+                                                      .auto_delete = o->auto_delete || settings->auto_delete,
+                                                      .arguments = settings->arguments,
+                                                      .as_it_is = !single,
+                                                      .awaited = !o->pool && !insists && !single,
+                                                      .exchange_awaited = !insists};
+        }
         return 0;
-}
-
-static int add_topic(lister *l, const char *exchange, const char *topic)
-{
-        int r = 0;
-
-        for (const char *const *p = l->priorities; *p && r >= 0; p++)
-                r = add(l, exchange, topic ? topic : default_topics[0], *p);
-        return r;
 }
 
 static int list_queues(cel_ctx *ctx, const cel__driver_settings *settings,
                        const cel_notification_listener_options *o, const char *const *priorities,
                        cel__queue_list *list)
 {
-        lister l = {.ctx = ctx, .settings = settings, .options = o, .priorities = priorities, .list = list};
         int r = 0;
 
         if (o->targets_n > 0 && (o->exchange || o->topics))
                 return cel_fail(ctx, CEL_EINVAL, "a listener has targets, or exchange and topics, not both");
         for (unsigned i = 0; i < o->targets_n && r >= 0; i++)
-                r = add_topic(&l, o->targets[i].exchange, o->targets[i].topic);
+                r = list_topic(ctx, settings, o, priorities, o->targets[i].exchange, o->targets[i].topic,
+                               list);
         if (o->targets_n == 0)
                 for (const char *const *t = o->topics ? o->topics : default_topics; *t && r >= 0; t++)
-                        r = add_topic(&l, o->exchange, *t);
+                        r = list_topic(ctx, settings, o, priorities, o->exchange, *t, list);
         if (r < 0)
                 return r;
         return list->n > 0 ? 0 : cel_fail(ctx, CEL_EINVAL, "no topics or no priorities to listen to");
@@ -107,7 +93,7 @@ typedef struct endpoint_reading {
         char why[256];
 } endpoint_reading;
 
-static void on_read(void *arg)
+static void read_endpoints_on_hub(void *arg)
 {
         endpoint_reading *reading = arg;
 
@@ -119,7 +105,7 @@ static int read_endpoints(cel_ctx *ctx, cel_notification_listener *listener,
                           const cel_notification_listener_options *options)
 {
         endpoint_reading reading = {.endpoints = &listener->endpoints, .options = options};
-        int r = cel__task_do_on_hub(ctx, "endpoints", on_read, &reading);
+        int r = cel__task_do_on_hub(ctx, "endpoints", read_endpoints_on_hub, &reading);
 
         return r < 0 ? r : reading.r < 0 ? cel_fail(ctx, reading.r, "%s", reading.why) : 0;
 }
@@ -132,24 +118,12 @@ static void listener_free(cel_notification_listener *listener)
         free(listener);
 }
 
-static void read_limits(cel_notification_listener *listener, const cel_notification_listener_options *o)
-{
-        bool batches = o->batch_size > 0,
-             short_window = o->batch_timeout_ms > 0 && o->batch_timeout_ms < CEL__INTAKE_MS_MAX;
-
-        listener->allow_requeue = o->allow_requeue;
-        listener->reading = o->queues_n > 0 && !o->queues_are_notifications           ? CEL__READ_AS_IS
-                            : o->parse_on_demand && !o->endpoints_n && !o->serializer ? CEL__READ_ON_DEMAND
-                                                                                      : CEL__READ_PARSED;
-        listener->concurrency = o->concurrency ? o->concurrency : batches ? 1 : CONCURRENCY_DEFAULT;
-        listener->batch_size = batches ? o->batch_size : 1;
-        listener->batch_timeout_ms = short_window ? o->batch_timeout_ms : CEL__INTAKE_MS_MAX;
-}
-
 static int listener_new(cel_ctx *ctx, cel_transport *transport, const cel_notification_listener_options *o,
                         cel_notification_listener **ret_listener)
 {
         cel_notification_listener *listener = calloc(1, sizeof(*listener));
+        bool batches = o->batch_size > 0;
+        bool short_window = o->batch_timeout_ms > 0 && o->batch_timeout_ms < CEL__INTAKE_MS_MAX;
 
         if (!listener)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
@@ -159,7 +133,13 @@ static int listener_new(cel_ctx *ctx, cel_transport *transport, const cel_notifi
         listener->arg = o->arg;
         if (o->serializer)
                 listener->serializer = *o->serializer;
-        read_limits(listener, o);
+        listener->allow_requeue = o->allow_requeue;
+        listener->reading = o->queues_n > 0 && !o->queues_are_notifications           ? CEL__READ_AS_IS
+                            : o->parse_on_demand && !o->endpoints_n && !o->serializer ? CEL__READ_ON_DEMAND
+                                                                                      : CEL__READ_PARSED;
+        listener->concurrency = o->concurrency ? o->concurrency : batches ? 1 : CONCURRENCY_DEFAULT;
+        listener->batch_size = batches ? o->batch_size : 1;
+        listener->batch_timeout_ms = short_window ? o->batch_timeout_ms : CEL__INTAKE_MS_MAX;
         cel__list_init(&listener->leaving);
         int r = pending_init(listener, ctx->loop, o);
         r = r < 0 ? cel_fail(ctx, r, "%s", cel_error_text(r)) : read_endpoints(ctx, listener, o);
@@ -171,16 +151,6 @@ static int listener_new(cel_ctx *ctx, cel_transport *transport, const cel_notifi
         }
         *ret_listener = listener;
         return 0;
-}
-
-/* While handlers run, the next messages are on their way already: a handler that is done finds work at hand. */
-static unsigned prefetch_for(const cel_notification_listener *listener, unsigned wanted)
-{
-        if (wanted > 0)
-                return wanted;
-        uint64_t ahead = (uint64_t)2 * listener->concurrency * listener->batch_size;
-
-        return ahead > PREFETCH_MAX ? PREFETCH_MAX : (unsigned)ahead;
 }
 
 /* The queues' arguments, and those of ours: a pool is of the kind that every broker has, whatever its default. Owns: *ret_arguments is
@@ -222,8 +192,9 @@ static int make_pool_temporary(cel_ctx *ctx, cel_notification_listener *listener
         return listener->temporary_pool ? 0 : cel_fail(ctx, CEL_ENOMEM, "out of memory");
 }
 
-static int subscribe(cel_ctx *ctx, cel_transport *transport, const cel_notification_listener_options *options,
-                     cel_notification_listener *listener)
+static int listener_subscribe(cel_ctx *ctx, cel_transport *transport,
+                              const cel_notification_listener_options *options,
+                              cel_notification_listener *listener)
 {
         cel_auto_free cel__queue_list *list = calloc(1, sizeof(*list));
         cel_auto(cel_headers) *arguments = NULL;
@@ -242,23 +213,17 @@ static int subscribe(cel_ctx *ctx, cel_transport *transport, const cel_notificat
                 r = make_pool_temporary(ctx, listener, options->pool, list);
         if (r < 0)
                 return r;
+        /* While handlers run, the next messages are on their way already: a handler that is done finds work at hand. */
+        uint64_t ahead = options->prefetch ? options->prefetch
+                                           : (uint64_t)2 * listener->concurrency * listener->batch_size;
         cel__subscription_options subscription = {
                 .queues = options->queues_n > 0 ? options->queues : list->queues,
                 .queues_n = options->queues_n > 0 ? options->queues_n : list->n,
-                .prefetch = prefetch_for(listener, options->prefetch),
+                .prefetch = ahead > PREFETCH_MAX ? PREFETCH_MAX : (unsigned)ahead,
                 .on_delivery = pending_on_delivery,
                 .arg = listener};
         return listener->driver->subscribe(ctx, cel__transport_bus(transport), &subscription,
                                            &listener->subscription);
-}
-
-static int check_queues(cel_ctx *ctx, const cel_notification_listener_options *o)
-{
-        if (o->queues_n > QUEUES_MAX)
-                return cel_fail(ctx, CEL_EINVAL, "a listener has at most %d queues", QUEUES_MAX);
-        if (o->queues_n > 0 && (o->targets_n > 0 || o->exchange || o->topics || o->pool))
-                return cel_fail(ctx, CEL_EINVAL, "a listener has queues, or exchange and topics, not both");
-        return 0;
 }
 
 int cel_notification_listener_open(cel_ctx *ctx, cel_transport *transport,
@@ -275,12 +240,15 @@ int cel_notification_listener_open(cel_ctx *ctx, cel_transport *transport,
                 return cel_fail(ctx, CEL_EINVAL,
                                 "a listener's concurrency and prefetch are at most %d, its batch_size %d",
                                 CONCURRENCY_MAX, BATCH_SIZE_MAX);
-        int r = check_queues(ctx, options);
-        if (r >= 0)
-                r = listener_new(ctx, transport, options, &listener);
+        if (options->queues_n > QUEUES_MAX)
+                return cel_fail(ctx, CEL_EINVAL, "a listener has at most %d queues", QUEUES_MAX);
+        if (options->queues_n > 0 &&
+            (options->targets_n > 0 || options->exchange || options->topics || options->pool))
+                return cel_fail(ctx, CEL_EINVAL, "a listener has queues, or exchange and topics, not both");
+        int r = listener_new(ctx, transport, options, &listener);
         if (r < 0)
                 return r;
-        r = subscribe(ctx, transport, options, listener);
+        r = listener_subscribe(ctx, transport, options, listener);
         if (r < 0) { /* one queue may have delivered already when the next one was refused */
                 char text[512];
 
@@ -298,19 +266,10 @@ int cel_notification_listener_open(cel_ctx *ctx, cel_transport *transport,
 
 /* --- Closing ---------------------------------------------------------------------------------- */
 
-/* If that cannot be done now, the broker does it in a minute. */
-static void delete_temporary_pool(cel_ctx *ctx, const cel_notification_listener *listener)
+int cel_notification_listener_close(cel_ctx *ctx, cel_notification_listener *listener)
 {
         cel_queue_state state;
 
-        if (listener->temporary_pool &&
-            cel_transport_inspect_queue(ctx, listener->transport, listener->temporary_pool, &state) >= 0 &&
-            state.consumers == 0)
-                listener->driver->delete_queue(listener->subscription, listener->temporary_pool);
-}
-
-int cel_notification_listener_close(cel_ctx *ctx, cel_notification_listener *listener)
-{
         if (ctx->loop != listener->intake.loop)
                 return cel_fail(ctx, CEL_ENOSUPPORT,
                                 "a listener is closed by a task of the loop that it was opened on");
@@ -323,7 +282,11 @@ int cel_notification_listener_close(cel_ctx *ctx, cel_notification_listener *lis
                 jobs_leave(listener);
         }
         int r = finish_work(ctx, listener);
-        delete_temporary_pool(ctx, listener);
+        /* If a temporary pool cannot be deleted now, the broker does it in a minute. */
+        if (listener->temporary_pool &&
+            cel_transport_inspect_queue(ctx, listener->transport, listener->temporary_pool, &state) >= 0 &&
+            state.consumers == 0)
+                listener->driver->delete_queue(listener->subscription, listener->temporary_pool);
         listener->driver->unsubscribe(listener->subscription);
         jobs_leave(listener);
         listener_free(listener);

@@ -112,8 +112,8 @@ static json_t *safe_context(const json_t *context)
 
 /* --- The drivers messaging, messagingv2 ------------------------------------------------------- */
 
-static int publish(cel_ctx *ctx, const cel_notifier *notifier, const char *topic, const char *priority,
-                   const cel__buf *body)
+static int publish_notification(cel_ctx *ctx, const cel_notifier *notifier, const char *topic,
+                                const char *priority, const cel__buf *body)
 {
         const notifier_core *core = notifier->core;
         char key[256];
@@ -153,15 +153,14 @@ static int send_one(cel_ctx *ctx, const cel_notifier *notifier, const cel__notif
         message.unique_id = unique_id;
         cel__buf_init(&body, BODY_BYTES_MAX);
         int r = cel__notification_encode(&message, version, &body);
-        r = r < 0 ? cannot_send(ctx, r) : publish(ctx, notifier, topic, priority, &body);
+        r = r < 0 ? cannot_send(ctx, r) : publish_notification(ctx, notifier, topic, priority, &body);
         cel__buf_fini(&body);
         return r;
 }
 
 /* --- The driver log --------------------------------------------------------------------------- */
 
-/* The level for a priority; false: there is none. */
-static bool level_of(const char *priority, cel_log_level *ret_level)
+static int write_log(cel_ctx *ctx, const cel__notification *n, const char *priority)
 {
         static const struct {
                 const char *priority;
@@ -171,25 +170,15 @@ static bool level_of(const char *priority, cel_log_level *ret_level)
                       {"warn", CEL_LOG_WARN},
                       {"error", CEL_LOG_ERROR},
                       {"critical", CEL_LOG_ERROR}};
-
-        for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++) {
-                if (strcmp(levels[i].priority, priority) == 0) {
-                        *ret_level = levels[i].level;
-                        return true;
-                }
-        }
-        return false;
-}
-
-static int write_log(cel_ctx *ctx, const cel__notification *n, const char *priority)
-{
+        size_t i = 0, levels_n = sizeof(levels) / sizeof(levels[0]);
         cel__notification message = *n;
-        cel_log_level level;
         json_t *masked;
         cel__buf text;
         char id[256];
 
-        if (!level_of(priority, &level) || level > cel_log_get_level())
+        while (i < levels_n && strcmp(levels[i].priority, priority) != 0)
+                i++;
+        if (i == levels_n || levels[i].level > cel_log_get_level())
                 return 0;
         int r = cel__mask_secrets(n->payload, &masked);
         if (r < 0)
@@ -206,7 +195,8 @@ static int write_log(cel_ctx *ctx, const cel__notification *n, const char *prior
                 return cannot_send(ctx, r);
         }
         snprintf(id, sizeof(id), "oslo.messaging.notification.%s", message.event_type);
-        cel_log(level, ctx, id, "%.*s", (int)cel__buf_used(&text), (const char *)cel__buf_head(&text));
+        cel_log(levels[i].level, ctx, id, "%.*s", (int)cel__buf_used(&text),
+                (const char *)cel__buf_head(&text));
         cel__buf_fini(&text);
         return 0;
 }
@@ -227,21 +217,9 @@ static int copy_json(const json_t *json, json_t **ret_copy)
         return *ret_copy ? 0 : CEL_ENOMEM;
 }
 
-/* Takes `entry`, also on failure. */
-static int add_kept(notifier_core *core, json_t *entry)
+static int keep_for_test(cel_ctx *ctx, const cel_notifier *notifier, const cel__notification *n)
 {
-        pthread_mutex_lock(&core->mutex);
-        if (!core->kept)
-                core->kept = json_array();
-        int r = json_array_append_new(core->kept, entry) < 0 ? CEL_ENOMEM : 0;
-        if (json_array_size(core->kept) > KEPT_MAX)
-                json_array_remove(core->kept, 0);
-        pthread_mutex_unlock(&core->mutex);
-        return r;
-}
-
-static int keep(cel_ctx *ctx, const cel_notifier *notifier, const cel__notification *n)
-{
+        notifier_core *core = notifier->core;
         json_t *payload, *context;
         int r = copy_json(n->payload, &payload);
 
@@ -259,7 +237,13 @@ static int keep(cel_ctx *ctx, const cel_notifier *notifier, const cel__notificat
                                   n->priority, "retry", notifier->retry);
         if (!entry)
                 return cannot_send(ctx, CEL_EINVAL);
-        r = add_kept(notifier->core, entry);
+        pthread_mutex_lock(&core->mutex);
+        if (!core->kept)
+                core->kept = json_array();
+        r = json_array_append_new(core->kept, entry) < 0 ? CEL_ENOMEM : 0;
+        if (json_array_size(core->kept) > KEPT_MAX)
+                json_array_remove(core->kept, 0);
+        pthread_mutex_unlock(&core->mutex);
         return r < 0 ? cannot_send(ctx, r) : 0;
 }
 
@@ -284,7 +268,7 @@ typedef struct outcome {
         char text[512];
 } outcome;
 
-static void note(cel_ctx *ctx, outcome *o, int r)
+static void note_failure(cel_ctx *ctx, outcome *o, int r)
 {
         if (r >= 0 || o->r < 0)
                 return;
@@ -301,7 +285,7 @@ static void send_to_topics(cel_ctx *ctx, const cel_notifier *notifier, unsigned 
                 unsigned driver = version == 1 ? CEL__DRIVER_MESSAGING : CEL__DRIVER_MESSAGINGV2;
 
                 for (unsigned t = 0; (drivers & driver) && t < core->topics_n; t++)
-                        note(ctx, o, send_one(ctx, notifier, n, priority, core->topics[t], version));
+                        note_failure(ctx, o, send_one(ctx, notifier, n, priority, core->topics[t], version));
         }
 }
 
@@ -312,9 +296,9 @@ static void send_by(cel_ctx *ctx, const cel_notifier *notifier, unsigned drivers
 
         send_to_topics(ctx, notifier, drivers, n, priority, o);
         if (drivers & CEL__DRIVER_LOG)
-                note(ctx, o, write_log(ctx, n, priority));
+                note_failure(ctx, o, write_log(ctx, n, priority));
         if (drivers & CEL__DRIVER_TEST)
-                note(ctx, o, keep(ctx, notifier, n));
+                note_failure(ctx, o, keep_for_test(ctx, notifier, n));
         if (drivers & CEL__DRIVER_ROUTING)
                 send_by(ctx, notifier, cel__routing_drivers(core->routing, n->event_type, priority), n,
                         priority, o);
@@ -322,8 +306,8 @@ static void send_by(cel_ctx *ctx, const cel_notifier *notifier, unsigned drivers
 
 /* Serialize both. The payload is serialized in the whole context, which is then left without its secrets.
  * Owns: both results are yours. */
-static int serialize(cel_ctx *ctx, const cel_serializer *serializer, const json_t *payload,
-                     const json_t *context, json_t **ret_payload, json_t **ret_context)
+static int serialize_notification(cel_ctx *ctx, const cel_serializer *serializer, const json_t *payload,
+                                  const json_t *context, json_t **ret_payload, json_t **ret_context)
 {
         json_t *whole = context ? cel_json_ref(context) : json_object();
         json_t *safe = safe_context(context), *made = NULL, *made_context;
@@ -356,11 +340,6 @@ static const char *read_priority(const char *priority, char upper[16])
         return cel__priorities[number];
 }
 
-static int no_priority(cel_ctx *ctx, const char *priority)
-{
-        return cel_fail(ctx, CEL_EINVAL, "there is no priority \"%s\"", priority);
-}
-
 static int notify(cel_ctx *ctx, const cel_notifier *notifier, const char *priority, const char *event_type,
                   const json_t *payload, const json_t *context)
 {
@@ -371,9 +350,10 @@ static int notify(cel_ctx *ctx, const cel_notifier *notifier, const char *priori
         if (!event_type)
                 return cel_fail(ctx, CEL_EINVAL, "a notification needs an event_type");
         if (!known)
-                return no_priority(ctx, priority);
+                return cel_fail(ctx, CEL_EINVAL, "there is no priority \"%s\"", priority);
         json_t *made_payload, *made_context;
-        int r = serialize(ctx, &notifier->core->serializer, payload, context, &made_payload, &made_context);
+        int r = serialize_notification(ctx, &notifier->core->serializer, payload, context, &made_payload,
+                                       &made_context);
         if (r < 0)
                 return r;
         cel__uuid_dashed(message_id);
@@ -407,7 +387,7 @@ int cel_notify_text(cel_ctx *ctx, cel_notifier *notifier, const char *priority, 
         outcome o = {0};
 
         if (!known)
-                return no_priority(ctx, priority);
+                return cel_fail(ctx, CEL_EINVAL, "there is no priority \"%s\"", priority);
         send_to_topics(ctx, notifier, notifier->core->drivers, &(cel__notification){.text = notification},
                        known, &o);
         return o.r < 0 ? cel_fail(ctx, o.r, "%s", o.text) : 0;
@@ -473,31 +453,6 @@ static int read_topics(cel_ctx *ctx, notifier_core *core, const cel_notifier_opt
         return 0;
 }
 
-static int core_new(cel_ctx *ctx, cel_transport *transport, const cel_notifier_options *o,
-                    notifier_core **ret_core)
-{
-        notifier_core *c = calloc(1, sizeof(*c));
-
-        if (!c)
-                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        c->refs = 1;
-        pthread_mutex_init(&c->mutex, NULL);
-        if (o->serializer)
-                c->serializer = *o->serializer;
-        c->settings = *cel__transport_settings(transport);
-        c->errands = cel__errands_ref(cel__transport_errands(transport));
-        c->exchange = strdup(o->exchange ? o->exchange : "openstack");
-        int r = c->exchange ? read_drivers(ctx, c, o) : cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        if (r >= 0)
-                r = read_topics(ctx, c, o);
-        if (r < 0) {
-                core_unref(c);
-                return r;
-        }
-        *ret_core = c;
-        return 0;
-}
-
 /* Make a notifier for `core`, a reference that this takes, also on failure. */
 static int notifier_new(cel_ctx *ctx, notifier_core *core, const char *publisher_id, int retry,
                         cel_notifier **ret_notifier)
@@ -522,12 +477,27 @@ static int notifier_new(cel_ctx *ctx, notifier_core *core, const char *publisher
 int cel_notifier_new(cel_ctx *ctx, cel_transport *transport, const cel_notifier_options *options,
                      cel_notifier **ret_notifier)
 {
-        notifier_core *core = NULL;
-        int r = core_new(ctx, transport, options, &core);
+        notifier_core *core = calloc(1, sizeof(*core));
 
-        return r < 0 ? r
-                     : notifier_new(ctx, core, options->publisher_id,
-                                    cel__retries(options->retry, CEL_RETRY_FOREVER), ret_notifier);
+        if (!core)
+                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        core->refs = 1;
+        pthread_mutex_init(&core->mutex, NULL);
+        if (options->serializer)
+                core->serializer = *options->serializer;
+        core->settings = *cel__transport_settings(transport);
+        core->errands = cel__errands_ref(cel__transport_errands(transport));
+        core->exchange = strdup(options->exchange ? options->exchange : "openstack");
+        int r = core->exchange ? read_drivers(ctx, core, options)
+                               : cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        if (r >= 0)
+                r = read_topics(ctx, core, options);
+        if (r < 0) {
+                core_unref(core);
+                return r;
+        }
+        return notifier_new(ctx, core, options->publisher_id, cel__retries(options->retry, CEL_RETRY_FOREVER),
+                            ret_notifier);
 }
 
 int cel_notifier_prepare(cel_ctx *ctx, const cel_notifier *notifier, const char *publisher_id, int retry,

@@ -16,7 +16,7 @@ enum {
 };
 
 /* Takes the result. */
-static int encode(const cel_request *request, json_t *result, bool ending, cel__buf *body)
+static int encode_reply(const cel_request *request, json_t *result, bool ending, cel__buf *body)
 {
         char unique_id[CEL__UUID_BYTES];
         cel__reply reply = {.result = result,
@@ -35,7 +35,7 @@ static int encode(const cel_request *request, json_t *result, bool ending, cel__
         return r;
 }
 
-static int publish(cel_ctx *ctx, const cel_request *request, const cel__buf *body)
+static int publish_reply(cel_ctx *ctx, const cel_request *request, const cel__buf *body)
 {
         const cel_rpc_server *server = request->server;
         const cel_message message = cel__oslo_message("", request->wire.reply_queue, body);
@@ -54,15 +54,6 @@ static cel_time give_up_at(const cel_request *request, cel_time now)
         return request->deadline.ns == CEL_TIME_NEVER.ns || patience.ns < at.ns ? patience : at;
 }
 
-static int publish_until(cel_ctx *ctx, const cel_request *request, const cel__buf *body, cel_time deadline)
-{
-        cel_deadline_scope scope = cel__deadline_enter(ctx, deadline);
-        int r = publish(ctx, request, body);
-
-        cel_deadline_leave(&scope);
-        return r;
-}
-
 /* Nobody may have the queue because its owner is connecting again, and will declare it. */
 static int send_repeatedly(cel_ctx *ctx, const cel_request *request, const cel__buf *body, cel_time now)
 {
@@ -72,7 +63,9 @@ static int send_repeatedly(cel_ctx *ctx, const cel_request *request, const cel__
         if (now.ns >= until.ns)
                 return cel_fail(ctx, CEL_ETIMEDOUT, "its caller has given up");
         do {
-                r = publish_until(ctx, request, body, until);
+                cel_deadline_scope scope = cel__deadline_enter(ctx, until);
+                r = publish_reply(ctx, request, body);
+                cel_deadline_leave(&scope);
                 if (r != CEL_EUNROUTABLE && r != CEL_EUNKNOWN)
                         return r;
                 /* Nobody knows whether that one has arrived: send it again at once, for a reply that comes twice is dropped. */
@@ -84,16 +77,7 @@ static int send_repeatedly(cel_ctx *ctx, const cel_request *request, const cel__
         return r;
 }
 
-/* Has the reply queue been missing for so long that its owner is gone? One that only its caller's timeout has cut short may belong to
- * somebody who is connecting again, and whose next calls want their replies. */
-static bool is_gone(cel_ctx *ctx, const cel_request *request, cel_time since)
-{
-        int64_t patience_ms = request->server->settings->missing_reply_queue_ms;
-
-        return cel_ctx_now(ctx).ns >= cel_time_add_ms(since, patience_ms).ns;
-}
-
-static void note_lost(cel_ctx *ctx, const cel_request *request, const char *why)
+static void note_lost_reply(cel_ctx *ctx, const cel_request *request, const char *why)
 {
         request->server->stats.replies_lost++;
         cel_warn(ctx, "RPC-REPLY-LOST", "method %s: the reply to message %s for queue %s is lost: %s",
@@ -106,7 +90,7 @@ static int send_failure(cel_ctx *ctx, cel_request *request, cel__buf *body, int 
         cel_request_fail(request, "RuntimeError", "builtins", "the result cannot be sent: %s",
                          cel_ctx_error_text(ctx, r));
         cel__buf_clear(body, 0);
-        r = encode(request, NULL, true, body);
+        r = encode_reply(request, NULL, true, body);
         return r < 0 ? cel__ctx_bare(ctx, r) : send_repeatedly(ctx, request, body, cel_ctx_now(ctx));
 }
 
@@ -117,11 +101,11 @@ bool answer_send(cel_ctx *ctx, cel_request *request)
         cel__buf body;
 
         if (cel__seen_has(server->missing, request->wire.reply_queue, now)) {
-                note_lost(ctx, request, "the queue is gone");
+                note_lost_reply(ctx, request, "the queue is gone");
                 return false;
         }
         cel__buf_init(&body, RPC_BODY_BYTES_MAX);
-        int r = cel__ctx_bare(ctx, encode(request, CEL_TAKE(request->result), true, &body));
+        int r = cel__ctx_bare(ctx, encode_reply(request, CEL_TAKE(request->result), true, &body));
         bool unfit = r < 0;
         if (!unfit) {
                 r = send_repeatedly(ctx, request, &body, now);
@@ -129,10 +113,13 @@ bool answer_send(cel_ctx *ctx, cel_request *request)
         }
         if (unfit)
                 r = send_failure(ctx, request, &body, r);
-        if (r == CEL_EUNROUTABLE && is_gone(ctx, request, now))
+        /* Has the reply queue been missing for so long that its owner is gone? One that only its caller's timeout has cut short may belong to
+         * somebody who is connecting again, and whose next calls want their replies. */
+        if (r == CEL_EUNROUTABLE &&
+            cel_ctx_now(ctx).ns >= cel_time_add_ms(now, server->settings->missing_reply_queue_ms).ns)
                 cel__seen_add(server->missing, request->wire.reply_queue, cel_ctx_now(ctx));
         if (r < 0)
-                note_lost(ctx, request, cel_ctx_error_text(ctx, r));
+                note_lost_reply(ctx, request, cel_ctx_error_text(ctx, r));
         cel__buf_fini(&body);
         return r >= 0;
 }
@@ -142,19 +129,11 @@ static int send_sign_of_life(cel_ctx *ctx, const cel_request *request)
         cel__buf body;
 
         cel__buf_init(&body, RPC_BODY_BYTES_MAX);
-        int r = encode(request, NULL, false, &body);
+        int r = encode_reply(request, NULL, false, &body);
         if (r >= 0)
-                r = publish(ctx, request, &body);
+                r = publish_reply(ctx, request, &body);
         cel__buf_fini(&body);
         return r;
-}
-
-/* The handler has returned (0), or it is time for a sign of life (CEL_ETIMEDOUT). */
-static int await_turn(cel_ctx *ctx, const cel_request *request)
-{
-        CEL_WITHIN_MS(ctx, request->wire.monitor_s * INT64_C(1000) / 2);
-
-        return cel_await(ctx, request->done, NULL);
 }
 
 /* One that is lost, because the bus was away or the caller is about to connect again, is not the last one. */
@@ -162,9 +141,13 @@ void answer_monitor(cel_ctx *ctx, const cel_request *request)
 {
         bool lost = false;
 
-        while (await_turn(ctx, request) == CEL_ETIMEDOUT) {
+        for (;;) {
+                { /* until the handler has returned, or it is time for a sign of life */
+                        CEL_WITHIN_MS(ctx, request->wire.monitor_s * INT64_C(1000) / 2);
+                        if (cel_await(ctx, request->done, NULL) != CEL_ETIMEDOUT)
+                                return;
+                }
                 int r = send_sign_of_life(ctx, request);
-
                 if (r < 0 && !lost)
                         cel_warn(ctx, "RPC-MONITOR-LOST",
                                  "method %s: a sign of life for message %s is lost: %s", request->wire.method,

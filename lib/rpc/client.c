@@ -50,7 +50,7 @@ static bool decide(cel_choice choice, bool otherwise)
         return choice == CEL_UNDECIDED ? otherwise : choice == CEL_YES;
 }
 
-static settings merge(const settings *base, const cel_rpc_options *o)
+static settings merge_settings(const settings *base, const cel_rpc_options *o)
 {
         settings s = *base;
 
@@ -90,7 +90,7 @@ static int check_name(cel_ctx *ctx, const char *what, const char *name)
 }
 
 /* Do the choices make sense? */
-static int check(cel_ctx *ctx, const settings *s)
+static int check_settings(cel_ctx *ctx, const settings *s)
 {
         int r = check_version(ctx, s->version);
 
@@ -132,24 +132,17 @@ typedef struct outgoing {
         const char *asked;  /* borrowed; the request as text; NULL: it consists of method, context and args */
         json_t *context;    /* a reference; an object */
         json_t *args;       /* owned, until they are encoded */
+        bool is_call;       /* a reply is waited for, until the ctx's deadline */
+        json_t **ret_result; /* of a call; NULL: its result is not wanted */
+        char **ret_reply;    /* instead: for its whole reply, as text */
         char unique_id[CEL__UUID_BYTES];
         char exchange[NAME_BYTES_MAX + sizeof("_fanout")];
         char routing_key[2 * NAME_BYTES_MAX + 2];
         cel__buf body;
 } outgoing;
 
-/* Whom it is for, for sentences. */
-static const char *describe(const outgoing *s, char *text, size_t text_bytes)
-{
-        snprintf(text, text_bytes, "%s%.80s%stopic \"%.80s\"%s%.80s%s", s->method ? "method \"" : "",
-                 s->method ? s->method : "", s->method ? "\" of " : "", s->settings->topic,
-                 s->settings->server ? ", server \"" : "", s->settings->server ? s->settings->server : "",
-                 s->settings->server ? "\"" : "");
-        return text;
-}
-
 /* Topic, server and exchange have been checked: there is room. */
-static int address(cel_ctx *ctx, outgoing *s)
+static int address_request(cel_ctx *ctx, outgoing *s)
 {
         const settings *to = s->settings;
 
@@ -194,7 +187,7 @@ static int encode_as(cel_ctx *ctx, const callers *c, outgoing *s, const json_t *
         return r < 0 ? cel_fail(ctx, r, "the request cannot be sent: %s", cel_error_text(r)) : 0;
 }
 
-static int encode(cel_ctx *ctx, const callers *c, outgoing *s, const pending_call *call)
+static int encode_request(cel_ctx *ctx, const callers *c, outgoing *s, const pending_call *call)
 {
         const cel_serializer *serializer = s->settings->serializer;
         json_t *args = NULL, *context = NULL;
@@ -213,18 +206,17 @@ static int encode(cel_ctx *ctx, const callers *c, outgoing *s, const pending_cal
         return r;
 }
 
-/* With `awaited`, a reply is waited for until the ctx's deadline. */
-static int deliver(cel_ctx *ctx, callers *c, const outgoing *s, bool awaited)
+static int deliver_request(cel_ctx *ctx, callers *c, const outgoing *s)
 {
         const settings *to = s->settings;
         const cel_queue exchange = {.exchange = s->exchange, .fanout = to->fanout, .exchange_awaited = true};
         cel__publishing publishing = {
-                .kind = to->fanout ? CEL__SEND_FANOUT
-                        : awaited  ? (to->mandatory ? CEL__SEND_MANDATORY_CALL : CEL__SEND_CALL)
-                                   : (to->mandatory ? CEL__SEND_MANDATORY_CAST : CEL__SEND_CAST),
+                .kind = to->fanout   ? CEL__SEND_FANOUT
+                        : s->is_call ? (to->mandatory ? CEL__SEND_MANDATORY_CALL : CEL__SEND_CALL)
+                                     : (to->mandatory ? CEL__SEND_MANDATORY_CAST : CEL__SEND_CAST),
                 .queue = &exchange,
                 .message = cel__oslo_message(s->exchange, s->routing_key, &s->body),
-                .flags = awaited && !to->waits_out_alarms ? CEL__PUBLISH_CALL : 0,
+                .flags = s->is_call && !to->waits_out_alarms ? CEL__PUBLISH_CALL : 0,
                 .retry = to->retry,
                 .sent_again = &callers_get_counts(c)->sent_again};
         return cel__errands_publish(ctx, callers_errands(c), &publishing);
@@ -238,12 +230,15 @@ static int fail_late(cel_ctx *ctx, callers *c, const outgoing *s, const char *wh
 
         callers_get_counts(c)->timeouts++;
         snprintf(why, sizeof(why), "%s", cel_ctx_error_text(ctx, CEL_ETIMEDOUT));
+        snprintf(to, sizeof(to), "%s%.80s%stopic \"%.80s\"%s%.80s%s", s->method ? "method \"" : "",
+                 s->method ? s->method : "", s->method ? "\" of " : "", s->settings->topic,
+                 s->settings->server ? ", server \"" : "", s->settings->server ? s->settings->server : "",
+                 s->settings->server ? "\"" : "");
         if (sent)
-                return cel_fail(ctx, CEL_ETIMEDOUT, "no %s from %s in time (reply queue %s)%s", what,
-                                describe(s, to, sizeof(to)), callers_reply_queue(c),
+                return cel_fail(ctx, CEL_ETIMEDOUT, "no %s from %s in time (reply queue %s)%s", what, to,
+                                callers_reply_queue(c),
                                 callers_are_blocked(c) ? ": the bus takes no messages at the moment" : "");
-        return cel_fail(ctx, CEL_ETIMEDOUT, "%s could not be called in time: %s", describe(s, to, sizeof(to)),
-                        why);
+        return cel_fail(ctx, CEL_ETIMEDOUT, "%s could not be called in time: %s", to, why);
 }
 
 /* Send the request until it is known to have arrived, or to be of no use any more: a reply that comes before the
@@ -254,7 +249,7 @@ static int deliver_call(cel_ctx *ctx, callers *c, const outgoing *s, pending_cal
 
         cel__interrupt_enter(&sending, ctx);
         callers_note_sending(c, call, &sending);
-        int r = deliver(ctx, c, s, true);
+        int r = deliver_request(ctx, c, s);
         callers_note_sending(c, call, NULL);
         cel__interrupt_leave(&sending);
         return r < 0 && callers_is_done(c, call) ? 0 : r;
@@ -265,7 +260,7 @@ static int converse(cel_ctx *ctx, callers *c, outgoing *s, pending_call *call)
 {
         int64_t monitor_ms = s->settings->monitor_s > 0 ? s->settings->monitor_s * INT64_C(1000) : 0;
         cel_time deadline = cel_ctx_deadline(ctx);
-        int r = encode(ctx, c, s, call);
+        int r = encode_request(ctx, c, s, call);
 
         if (r < 0)
                 return r;
@@ -282,24 +277,9 @@ static int converse(cel_ctx *ctx, callers *c, outgoing *s, pending_call *call)
         return r;
 }
 
-static int take_result(cel_ctx *ctx, const outgoing *s, const pending_call *call, json_t **ret_result)
+static int make_call(cel_ctx *ctx, callers *c, outgoing *s)
 {
         json_t *result = NULL;
-        int r = cel__convert_entity(ctx, s->settings->serializer, CEL__AS_RECEIVED, "the result", s->context,
-                                    call->result, &result);
-
-        if (r < 0)
-                return r;
-        if (ret_result)
-                *ret_result = result ? result : json_null();
-        else
-                json_decref(result);
-        return 0;
-}
-
-/* With `ret_reply`, the whole reply is given as text; else its result in *ret_result, unless that is NULL. */
-static int call_with(cel_ctx *ctx, callers *c, outgoing *s, json_t **ret_result, char **ret_reply)
-{
         pending_call call;
         CEL_WITHIN_MS(ctx, s->settings->timeout_ms);
 
@@ -312,105 +292,86 @@ static int call_with(cel_ctx *ctx, callers *c, outgoing *s, json_t **ret_result,
                 r = callers_expect(ctx, c, s->settings->allowed_remote_exmods, &call);
         if (r < 0)
                 return r;
-        call.as_text = ret_reply != NULL;
+        call.as_text = s->ret_reply != NULL;
         r = converse(ctx, c, s, &call);
-        if (r >= 0 && ret_reply)
-                *ret_reply = CEL_TAKE(call.text);
+        if (r >= 0 && s->ret_reply)
+                *s->ret_reply = CEL_TAKE(call.text);
         else if (r >= 0)
-                r = take_result(ctx, s, &call, ret_result);
+                r = cel__convert_entity(ctx, s->settings->serializer, CEL__AS_RECEIVED, "the result",
+                                        s->context, call.result, &result);
+        if (r >= 0 && s->ret_result)
+                *s->ret_result = result ? result : json_null();
+        else if (r >= 0)
+                json_decref(result);
         callers_forget(c, &call);
         return r;
 }
 
-/* What calls and casts begin with. */
-static int begin(cel_ctx *ctx, const cel_rpc_client *client, const cel_rpc_options *options, settings *s,
-                 outgoing *sending)
-{
-        *s = merge(&client->own, options);
-        int r = check(ctx, s);
-        if (r >= 0 && !sending->asked) /* else its version is not known here */
-                r = check_cap(ctx, s);
-        sending->settings = s;
-        if (r >= 0)
-                r = address(ctx, sending);
-        sending->context = s->context ? cel_json_ref(s->context) : cel__request_no_context();
-        if (r >= 0 && !sending->context)
-                r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        cel__buf_init(&sending->body, CALLERS_BODY_BYTES_MAX);
-        return r;
-}
-
-static void end(callers *c, outgoing *sending)
-{
-        cel__buf_fini(&sending->body);
-        json_decref(sending->context);
-        json_decref(sending->args);
-        callers_unref(c);
-}
-
-static int call_as(cel_ctx *ctx, const cel_rpc_client *client, const cel_rpc_options *options,
-                   outgoing *sending, json_t **ret_result, char **ret_reply)
+/* A call or a cast. */
+static int send_request(cel_ctx *ctx, const cel_rpc_client *client, const cel_rpc_options *options,
+                        outgoing *s)
 {
         callers *c = callers_ref(client->callers); /* the client may be freed while this waits */
-        settings s;
-        int r = begin(ctx, client, options, &s, sending);
+        const settings to = merge_settings(&client->own, options);
+        int r = check_settings(ctx, &to);
 
-        if (r >= 0 && s.fanout)
+        s->settings = &to;
+        s->context = to.context ? cel_json_ref(to.context) : cel__request_no_context();
+        cel__buf_init(&s->body, CALLERS_BODY_BYTES_MAX);
+        if (r >= 0 && !s->asked) /* else its version is not known here */
+                r = check_cap(ctx, &to);
+        if (r >= 0)
+                r = address_request(ctx, s);
+        if (r >= 0 && !s->context)
+                r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        if (r >= 0 && s->is_call && to.fanout)
                 r = cel_fail(ctx, CEL_EINVAL,
                              "a fanout cannot be called: nobody would know whose reply to take");
-        if (r >= 0) {
+        if (r >= 0 && s->is_call) {
                 callers_get_counts(c)->calls++;
-                r = call_with(ctx, c, sending, ret_result, ret_reply);
-        }
-        end(c, sending);
-        return r;
-}
-
-static int cast_as(cel_ctx *ctx, const cel_rpc_client *client, const cel_rpc_options *options,
-                   outgoing *sending)
-{
-        callers *c = callers_ref(client->callers);
-        settings s;
-        int r = begin(ctx, client, options, &s, sending);
-
-        if (r >= 0)
-                r = encode(ctx, c, sending, NULL);
-        if (r >= 0) {
+                r = make_call(ctx, c, s);
+        } else if (r >= 0 && (r = encode_request(ctx, c, s, NULL)) >= 0) {
                 callers_get_counts(c)->casts++;
-                r = deliver(ctx, c, sending, false);
+                r = deliver_request(ctx, c, s);
         }
-        end(c, sending);
+        cel__buf_fini(&s->body);
+        json_decref(s->context);
+        json_decref(s->args);
+        callers_unref(c);
         return r;
 }
 
 int cel_rpc_call(cel_ctx *ctx, cel_rpc_client *client, const cel_rpc_options *options, const char *method,
                  json_t *args, json_t **ret_result)
 {
-        return call_as(ctx, client, options, &(outgoing){.method = method, .args = args}, ret_result, NULL);
+        return send_request(
+                ctx, client, options,
+                &(outgoing){.method = method, .args = args, .is_call = true, .ret_result = ret_result});
 }
 
 int cel_rpc_cast(cel_ctx *ctx, cel_rpc_client *client, const cel_rpc_options *options, const char *method,
                  json_t *args)
 {
-        return cast_as(ctx, client, options, &(outgoing){.method = method, .args = args});
+        return send_request(ctx, client, options, &(outgoing){.method = method, .args = args});
 }
 
 int cel_rpc_call_text(cel_ctx *ctx, cel_rpc_client *client, const cel_rpc_options *options,
                       const char *request, char **ret_reply)
 {
-        return call_as(ctx, client, options, &(outgoing){.asked = request}, NULL, ret_reply);
+        return send_request(ctx, client, options,
+                            &(outgoing){.asked = request, .is_call = true, .ret_reply = ret_reply});
 }
 
 int cel_rpc_cast_text(cel_ctx *ctx, cel_rpc_client *client, const cel_rpc_options *options,
                       const char *request)
 {
-        return cast_as(ctx, client, options, &(outgoing){.asked = request});
+        return send_request(ctx, client, options, &(outgoing){.asked = request});
 }
 
 bool cel_rpc_can_send_version(const cel_rpc_client *client, const cel_rpc_options *options,
                               const char *version)
 {
-        settings s = merge(&client->own, options);
+        settings s = merge_settings(&client->own, options);
 
         return cel__version_compatible(s.version_cap, choose(version, s.version)) == 1;
 }
@@ -464,7 +425,7 @@ cel_rpc_client *cel_rpc_client_free(cel_rpc_client *client)
 }
 
 /* Make everything that the settings point to the client's own. */
-static int keep(cel_rpc_client *client)
+static int copy_settings(cel_rpc_client *client)
 {
         const char **strings[] = {&client->own.exchange,   &client->own.topic,   &client->own.server,
                                   &client->own.name_space, &client->own.version, &client->own.version_cap};
@@ -496,8 +457,8 @@ int cel_rpc_client_new(cel_ctx *ctx, cel_transport *transport, const cel_target 
                                    .version = target->version,
                                    .timeout_ms = TIMEOUT_MS,
                                    .retry = CEL_RETRY_FOREVER};
-        settings s = merge(&defaults, options);
-        int r = check(ctx, &s);
+        settings s = merge_settings(&defaults, options);
+        int r = check_settings(ctx, &s);
 
         if (r < 0)
                 return r;
@@ -505,7 +466,7 @@ int cel_rpc_client_new(cel_ctx *ctx, cel_transport *transport, const cel_target 
         if (!client)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         client->own = s;
-        r = keep(client);
+        r = copy_settings(client);
         if (r >= 0)
                 r = callers_of(transport, &client->callers);
         if (r < 0) {

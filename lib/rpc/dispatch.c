@@ -110,20 +110,8 @@ bool cel_endpoint_takes(const cel_endpoint *endpoint, const cel_request *request
                cel_rpc_access_default(endpoint, method, NULL);
 }
 
-static bool is_allowed(const cel_rpc_server *server, const cel_endpoint *endpoint, const char *method)
-{
-        return server->access_policy(endpoint, method, server->access_policy_arg);
-}
-
-/* Where a method's lane is among those of its endpoint. */
-static unsigned place_of(const cel_endpoint *endpoint, const cel_method *method)
-{
-        return method == &endpoint->dynamic ? count_lanes(endpoint) - 1
-                                            : (unsigned)(method - methods_of(endpoint));
-}
-
 /* `*ret_accepted`: some endpoint would have taken this namespace and version. */
-static lane *find(cel_rpc_server *server, const cel__request *request, bool *ret_accepted)
+static lane *find_lane(cel_rpc_server *server, const cel__request *request, bool *ret_accepted)
 {
         lane *next = server->lanes;
 
@@ -137,8 +125,9 @@ static lane *find(cel_rpc_server *server, const cel__request *request, bool *ret
                         continue;
                 *ret_accepted = true;
                 const cel_method *method = find_method(endpoint, request->method);
-                if (method && is_allowed(server, endpoint, request->method))
-                        return first + place_of(endpoint, method);
+                if (method && server->access_policy(endpoint, request->method, server->access_policy_arg))
+                        return method == &endpoint->dynamic ? next - 1
+                                                            : first + (method - methods_of(endpoint));
         }
         return NULL;
 }
@@ -146,7 +135,7 @@ static lane *find(cel_rpc_server *server, const cel__request *request, bool *ret
 lane *dispatch_find(cel_rpc_server *server, const cel__request *request)
 {
         bool accepted;
-        lane *found = find(server, request, &accepted);
+        lane *found = find_lane(server, request, &accepted);
 
         return found ? found : &server->refusals;
 }
@@ -154,7 +143,7 @@ lane *dispatch_find(cel_rpc_server *server, const cel__request *request)
 /* --- Refusing --------------------------------------------------------------------------------- */
 
 /* The method of all requests that no method is there for. */
-static int refuse(cel_ctx *ctx, cel_request *request)
+static int refuse_request(cel_ctx *ctx, cel_request *request)
 {
         static const char module[] = "oslo_messaging.rpc.dispatcher";
         const char *method = request->wire.method;
@@ -162,7 +151,7 @@ static int refuse(cel_ctx *ctx, cel_request *request)
 
         (void)ctx;
         request->server->stats.refused++;
-        find(request->server, &request->wire, &accepted);
+        find_lane(request->server, &request->wire, &accepted);
         if (accepted)
                 return cel_request_fail(request, "NoSuchMethod", module,
                                         "Endpoint does not support RPC method %s", method);
@@ -201,7 +190,7 @@ unsigned dispatch_count_lanes(const cel_endpoint *endpoints, unsigned endpoints_
 void dispatch_init(cel_rpc_server *server, const cel_endpoint *endpoints, unsigned endpoints_n,
                    bool with_ping)
 {
-        static const cel_method refusal = {.name = "", .fn = refuse};
+        static const cel_method refusal = {.name = "", .fn = refuse_request};
         static const cel_endpoint nobody = {0};
 
         init_lane(&server->refusals, &nobody, &refusal);

@@ -12,23 +12,16 @@
 
 enum { REPLYING_MAX = 10000, LAST_WORD_MS = 2000 };
 
-static bool is_expected(const cel_request *q)
-{
-        for (const char *const *e = q->lane->method->expected; e && *e; e++)
-                if (strcmp(*e, q->failed_class) == 0)
-                        return true;
-        return false;
-}
-
 static void tell_failure(cel_ctx *ctx, const cel_request *q)
 {
         /* Such methods may be missing, by upstream's custom. */
         static const char ignored[] = "_ignore_errors";
         size_t n = strlen(q->wire.method), ignored_n = sizeof(ignored) - 1;
         bool refusal = q->lane == &q->server->refusals;
-        bool quiet = is_expected(q) ||
-                     (refusal && n >= ignored_n && strcmp(q->wire.method + n - ignored_n, ignored) == 0);
+        bool quiet = refusal && n >= ignored_n && strcmp(q->wire.method + n - ignored_n, ignored) == 0;
 
+        for (const char *const *e = q->lane->method->expected; e && *e; e++)
+                quiet |= strcmp(*e, q->failed_class) == 0;
         cel_log_if(quiet     ? CEL_LOG_DEBUG
                    : refusal ? CEL_LOG_WARN
                              : CEL_LOG_ERROR,
@@ -54,7 +47,7 @@ static void put_result(cel_ctx *ctx, cel_request *q, int result)
 }
 
 /* Make of the context and the arguments what the handler is to see. */
-static int deserialize(cel_ctx *ctx, cel_request *q)
+static int deserialize_request(cel_ctx *ctx, cel_request *q)
 {
         const cel_serializer *serializer = &q->server->serializer;
         json_t *context;
@@ -67,25 +60,19 @@ static int deserialize(cel_ctx *ctx, cel_request *q)
         return cel__convert_args(ctx, serializer, CEL__AS_RECEIVED, q->context, q->wire.args, &q->args);
 }
 
-static int serialize_result(cel_ctx *ctx, cel_request *q)
-{
-        json_t *result;
-        int r = cel__convert_entity(ctx, &q->server->serializer, CEL__TO_SEND, "the result", q->context,
-                                    q->result, &result);
-
-        return r < 0 ? r : cel_request_reply(q, result);
-}
-
 static int call_method(cel_ctx *ctx, cel_request *q)
 {
         bool refusal = q->lane == &q->server->refusals;
-        int r = refusal ? 0 : deserialize(ctx, q);
+        int r = refusal ? 0 : deserialize_request(ctx, q);
+        json_t *result;
 
         if (r >= 0)
                 r = q->lane->method->fn(ctx, q);
-        if (r >= 0 && !q->failed && !q->result_text && cel_request_is_call(q)) /* else nobody is to see it */
-                r = serialize_result(ctx, q);
-        return r;
+        if (r < 0 || q->failed || q->result_text || !cel_request_is_call(q)) /* nobody is to see q->result */
+                return r;
+        r = cel__convert_entity(ctx, &q->server->serializer, CEL__TO_SEND, "the result", q->context,
+                                q->result, &result);
+        return r < 0 ? r : cel_request_reply(q, result);
 }
 
 /* Run the handler with this ctx, wherever that is. */
@@ -155,7 +142,7 @@ static int run_elsewhere(cel_ctx *ctx, cel_executor *executor, cel_request *q)
 }
 
 /* Signs of life to the caller, in a task beside the handler's. */
-static int monitor(cel_ctx *ctx, void *arg)
+static int monitor_call(cel_ctx *ctx, void *arg)
 {
         cel_request *q = arg;
         cel_rpc_server *server = q->server;
@@ -174,7 +161,7 @@ static void start_monitor(cel_ctx *ctx, cel_request *q)
         if (r >= 0) {
                 q->server->monitors++;
                 q->refs++;
-                r = cel_spawn(ctx, q->server->scope, "rpc-monitor", monitor, q, NULL);
+                r = cel_spawn(ctx, q->server->scope, "rpc-monitor", monitor_call, q, NULL);
                 if (r < 0) {
                         q->server->monitors--;
                         request_unref(q);
@@ -212,7 +199,7 @@ static void call_handler(cel_ctx *ctx, cel_request *q)
 /* --- The outcome ------------------------------------------------------------------------------ */
 
 /* A handler that was cancelled still tells its caller so. */
-static bool answer(cel_ctx *ctx, cel_request *q)
+static bool answer_even_if_canceled(cel_ctx *ctx, cel_request *q)
 {
         if (!cel_ctx_canceled(ctx))
                 return answer_send(ctx, q);
@@ -221,62 +208,46 @@ static bool answer(cel_ctx *ctx, cel_request *q)
         return answer_send(ctx, q);
 }
 
-static void reply(cel_ctx *ctx, cel_request *q)
+/* Returns how the request is settled, if that is late. */
+static cel_settlement reply_to_call(cel_ctx *ctx, cel_request *q)
 {
         cel_rpc_server *server = q->server;
         bool keeps_place = server->stats.replying >= REPLYING_MAX;
 
-        if (q->gives_up) {
-                turns_leave_place(q);
-                request_settle(q, CEL_SETTLE_REQUEUE);
-                return;
-        }
         if (!keeps_place)
                 turns_leave_place(q);
         server->stats.replying++;
-        bool sent = answer(ctx, q);
+        bool sent = answer_even_if_canceled(ctx, q);
         server->stats.replying--;
         if (keeps_place)
                 turns_leave_place(q);
-        if (!q->settled) /* a reply that is lost has no taker, and handling it again would not help */
-                request_settle(q, sent || !cel_ctx_canceled(ctx) ? CEL_SETTLE_ACK : CEL_SETTLE_REQUEUE);
-}
-
-/* Nobody waits for a reply. */
-static void finish_cast(cel_request *q)
-{
-        turns_leave_place(q);
-        if (!q->settled)
-                request_settle(q, q->gives_up ? CEL_SETTLE_REQUEUE
-                                  : q->failed ? CEL_SETTLE_REJECT
-                                              : CEL_SETTLE_ACK);
-}
-
-/* Nothing is to be done for it. */
-static void let_go(cel_request *q)
-{
-        if (!q->lost)
-                q->server->stats.expired_dropped++;
-        turns_leave_place(q);
-        if (!q->settled)
-                request_settle(q, CEL_SETTLE_ACK);
+        /* A reply that is lost has no taker, and handling the request again would not help. */
+        return sent || !cel_ctx_canceled(ctx) ? CEL_SETTLE_ACK : CEL_SETTLE_REQUEUE;
 }
 
 int handle_request(cel_ctx *ctx, void *arg)
 {
         cel_request *q = arg;
         cel_rpc_server *server = q->server;
+        cel_settlement how = CEL_SETTLE_ACK;
 
         if (q->lost || cel__ctx_about_now(ctx).ns >= q->deadline.ns) { /* its caller has given up */
-                let_go(q);
+                server->stats.expired_dropped += !q->lost;
+                turns_leave_place(q);
         } else {
                 if (!q->failed) /* else it could not be read */
                         call_handler(ctx, q);
-                if (cel_request_is_call(q))
-                        reply(ctx, q);
-                else
-                        finish_cast(q);
+                if (cel_request_is_call(q) && !q->gives_up) {
+                        how = reply_to_call(ctx, q);
+                } else {
+                        how = q->gives_up ? CEL_SETTLE_REQUEUE
+                              : q->failed ? CEL_SETTLE_REJECT
+                                          : CEL_SETTLE_ACK;
+                        turns_leave_place(q);
+                }
         }
+        if (!q->settled)
+                request_settle(q, how);
         request_unref(q);
         server_tell_idle(server);
         return 0;

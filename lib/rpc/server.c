@@ -49,7 +49,7 @@ static int name_fanout_queue(cel_ctx *ctx, cel_rpc_server *server, const char *f
 }
 
 /* Consume the topic's queue, this server's own, and the one for fanout casts. */
-static int subscribe(cel_ctx *ctx, cel_rpc_server *server)
+static int server_subscribe(cel_ctx *ctx, cel_rpc_server *server)
 {
         const cel__driver_settings *settings = server->settings;
         char own_queue[512], fanout_exchange[300];
@@ -92,7 +92,7 @@ static int subscribe(cel_ctx *ctx, cel_rpc_server *server)
 }
 
 /* Give back what is unsettled, and delete the queue that is this start's own. */
-static void unsubscribe(cel_rpc_server *server)
+static void server_unsubscribe(cel_rpc_server *server)
 {
         if (!server->subscription)
                 return;
@@ -103,7 +103,7 @@ static void unsubscribe(cel_rpc_server *server)
 }
 
 /* The one door through which a server's state changes: it tells those who wait for that. */
-static void enter(cel_rpc_server *server, server_state next)
+static void server_enter(cel_rpc_server *server, server_state next)
 {
         static const bool may_enter[SERVER_STOPPED + 1][SERVER_STOPPED + 1] = {
                 [SERVER_NEW] = {[SERVER_STARTING] = true, [SERVER_STOPPED] = true},
@@ -138,22 +138,18 @@ static unsigned epoch_of(const cel_rpc_server *server)
         return server->state == SERVER_NEW ? server->epoch + 1 : server->epoch;
 }
 
-static int await_move(cel_ctx *ctx, cel_rpc_server *server, int64_t ms)
-{
-        CEL_WITHIN_MS(ctx, ms);
-
-        return cel_event_wait(ctx, server->moved);
-}
-
 /* Wait for what has to come before. Whoever is to do that may have forgotten it: say so, once, as upstream does. */
 static int await_step(cel_ctx *ctx, cel_rpc_server *server, unsigned epoch,
                       bool (*is_over)(const cel_rpc_server *server, unsigned epoch), const char *what)
 {
         bool told = false;
+        int r;
 
         while (!is_over(server, epoch)) {
-                int r = await_move(ctx, server, told ? INT64_MAX : HANG_MS);
-
+                {
+                        CEL_WITHIN_MS(ctx, told ? INT64_MAX : HANG_MS);
+                        r = cel_event_wait(ctx, server->moved);
+                }
                 if (r == CEL_ETIMEDOUT && cel_ctx_now(ctx).ns < cel_ctx_deadline(ctx).ns) {
                         told = true;
                         cel_warn(ctx, "RPC-SERVER-HANGS",
@@ -167,29 +163,21 @@ static int await_step(cel_ctx *ctx, cel_rpc_server *server, unsigned epoch,
         return 0;
 }
 
-/* The last drain had to cancel what ran: nothing is left of that time. */
-static int forget_cancellation(cel_ctx *ctx, cel_rpc_server *server)
-{
-        int r = server->scope_canceled ? cel_event_wait(ctx, server->idle) : 0;
-
-        if (r < 0)
-                return r;
-        if (server->scope_canceled)
-                cel__scope_revive(server->scope);
-        server->scope_canceled = false;
-        return 0;
-}
-
 /* Subscribe, unless the server is stopped meanwhile. */
-static int start(cel_ctx *ctx, cel_rpc_server *server)
+static int subscribe_unless_stopped(cel_ctx *ctx, cel_rpc_server *server)
 {
         cel__interrupt starting;
 
         cel__interrupt_enter(&starting, ctx);
         server->starting = &starting;
-        int r = forget_cancellation(ctx, server);
+        int r = server->scope_canceled ? cel_event_wait(ctx, server->idle) : 0;
+        if (r >= 0 &&
+            server->scope_canceled) { /* the last drain had to cancel what ran: nothing is left of that time */
+                cel__scope_revive(server->scope);
+                server->scope_canceled = false;
+        }
         if (r >= 0)
-                r = subscribe(ctx, server);
+                r = server_subscribe(ctx, server);
         server->starting = NULL;
         cel__interrupt_leave(&starting);
         return r;
@@ -204,32 +192,23 @@ int cel_rpc_server_start(cel_ctx *ctx, cel_rpc_server *server)
                 return r;
         if (server->state != SERVER_NEW && server->state != SERVER_STOPPED)
                 return cel_fail(ctx, CEL_EBUSY, "the server is started already");
-        unsubscribe(server);
+        server_unsubscribe(server);
         server->epoch++;
-        enter(server, SERVER_STARTING);
-        r = start(ctx, server);
+        server_enter(server, SERVER_STARTING);
+        r = subscribe_unless_stopped(ctx, server);
         if (server->state == SERVER_STARTING && r >= 0) {
-                enter(server, SERVER_SERVING);
+                server_enter(server, SERVER_SERVING);
                 cel__intake_listen(&server->intake, server->subscription);
                 return 0;
         }
         bool stopped = server->state != SERVER_STARTING;
         if (r >= 0)
-                unsubscribe(server);
+                server_unsubscribe(server);
         server->subscription = NULL;
         /* A queue may have delivered already when the next one was refused. */
         cel__intake_stop(&server->intake);
-        enter(server, SERVER_STOPPED);
+        server_enter(server, SERVER_STOPPED);
         return stopped ? cel_fail(ctx, CEL_ECLOSED, "the server was stopped while it started") : r;
-}
-
-/* The bus has agreed, or its connection is gone, and intake with it. What waits is given back after that: before, it would come
- * right back, and a quorum queue drops what has come too often. */
-static int stop(cel_ctx *ctx, cel_rpc_server *server)
-{
-        int r = server->driver->stop(ctx, server->subscription);
-        cel__intake_stop(&server->intake);
-        return r == CEL_ETIMEDOUT || r == CEL_ECANCELED ? r : 0;
 }
 
 int cel_rpc_server_stop(cel_ctx *ctx, cel_rpc_server *server)
@@ -241,16 +220,19 @@ int cel_rpc_server_stop(cel_ctx *ctx, cel_rpc_server *server)
                 return r;
         if (server->state != SERVER_SERVING) { /* somebody else stops it, or it is not yet started */
                 if (server->state == SERVER_STARTING) {
-                        enter(server, SERVER_STOPPING);
+                        server_enter(server, SERVER_STOPPING);
                         cel__interrupt_raise(server->starting);
                 }
                 return await_step(ctx, server, epoch, is_stopped, "stop");
         }
-        enter(server, SERVER_STOPPING);
-        r = stop(ctx, server);
+        server_enter(server, SERVER_STOPPING);
+        r = server->driver->stop(ctx, server->subscription);
+        /* The bus has agreed, or its connection is gone, and intake with it. What waits is given back after that: before, it would come
+         * right back, and a quorum queue drops what has come too often. */
+        cel__intake_stop(&server->intake);
         if (server->state == SERVER_STOPPING)
-                enter(server, SERVER_STOPPED);
-        return r;
+                server_enter(server, SERVER_STOPPED);
+        return r == CEL_ETIMEDOUT || r == CEL_ECANCELED ? r : 0;
 }
 
 int cel_rpc_server_wait(cel_ctx *ctx, cel_rpc_server *server)
@@ -261,7 +243,7 @@ int cel_rpc_server_wait(cel_ctx *ctx, cel_rpc_server *server)
         if (r >= 0 && server->epoch == epoch)
                 r = cel_event_wait(ctx, server->idle);
         if (r >= 0 && server->epoch == epoch)
-                unsubscribe(server);
+                server_unsubscribe(server);
         return r;
 }
 
@@ -313,14 +295,6 @@ bool cel_rpc_server_consumes(const cel_rpc_server *server)
                (!server->driver->consumes || server->driver->consumes(server->subscription));
 }
 
-/* Cancelled or not, it ends in good order, for which there is only so much time. */
-static int drain_at_end(cel_ctx *ctx, cel_rpc_server *server)
-{
-        CEL_WITHIN_MS(ctx, DRAIN_MS);
-
-        return cel_rpc_server_drain(ctx, server);
-}
-
 static int start_task(cel_ctx *ctx, void *server)
 {
         return cel_rpc_server_start(ctx, server);
@@ -352,13 +326,14 @@ int cel_rpc_server_run(cel_ctx *ctx, cel_rpc_server *server)
         if (r < 0)
                 return r;
         r = cel_await(ctx, stop, NULL);
-        int drained = drain_at_end(ctx, server);
+        CEL_WITHIN_MS(ctx, DRAIN_MS); /* cancelled or not, it ends in good order */
+        int drained = cel_rpc_server_drain(ctx, server);
         return r < 0 ? r : drained;
 }
 
 /* --- Life ------------------------------------------------------------------------------------- */
 
-static void destroy(cel_rpc_server *server)
+static void server_destroy(cel_rpc_server *server)
 {
         if (server->scope)
                 cel__scope_free(server->scope);
@@ -372,13 +347,13 @@ static void destroy(cel_rpc_server *server)
 }
 
 /* Outlives the owner, until the last handler has ended. */
-static int keep(cel_ctx *ctx, void *arg)
+static int keep_server(cel_ctx *ctx, void *arg)
 {
         cel_rpc_server *server = arg;
         cel_transport *transport = server->transport;
 
         cel_await(ctx, server->freed, NULL); /* or the runtime ends */
-        enter(server, SERVER_STOPPED);
+        server_enter(server, SERVER_STOPPED);
         cel__intake_stop(&server->intake);
         cel_scope_cancel(server->scope);
         ctx->shields++;
@@ -387,7 +362,7 @@ static int keep(cel_ctx *ctx, void *arg)
         server->scope = NULL;
         server->keeper_ended = true;
         if (cel_future_done(server->freed))
-                destroy(server);
+                server_destroy(server);
         cel__transport_release(transport);
         return 0;
 }
@@ -396,18 +371,18 @@ cel_rpc_server *cel_rpc_server_free(cel_rpc_server *server)
 {
         if (!server)
                 return NULL;
-        enter(server, SERVER_STOPPED);
+        server_enter(server, SERVER_STOPPED);
         cel__intake_stop(&server->intake);
-        unsubscribe(server);
+        server_unsubscribe(server);
         if (server->keeper_ended)
-                destroy(server);
+                server_destroy(server);
         else
                 cel_future_complete(server->freed, 0, NULL);
         return NULL;
 }
 
-static int check(cel_ctx *ctx, cel_transport *transport, const cel_target *target,
-                 const cel_rpc_server_options *options)
+static int check_server_options(cel_ctx *ctx, cel_transport *transport, const cel_target *target,
+                                const cel_rpc_server_options *options)
 {
         if (ctx->loop != cel__transport_loop(transport))
                 return cel_fail(ctx, CEL_ENOSUPPORT, "a server is for a task of the transport's loop");
@@ -422,14 +397,6 @@ static int check(cel_ctx *ctx, cel_transport *transport, const cel_target *targe
                 return cel_fail(ctx, CEL_EINVAL, "a server has at most %d endpoints, and a concurrency of %d",
                                 ENDPOINTS_MAX, CONCURRENCY_MAX);
         return 0;
-}
-
-static void set_target(cel_rpc_server *server, const cel_target *target)
-{
-        snprintf(server->exchange, sizeof(server->exchange), "%s",
-                 target->exchange ? target->exchange : "openstack");
-        snprintf(server->topic, sizeof(server->topic), "%s", target->topic);
-        snprintf(server->server, sizeof(server->server), "%s", target->server);
 }
 
 static int make_parts(cel_rpc_server *server, cel_runtime *runtime)
@@ -451,13 +418,19 @@ static int make_parts(cel_rpc_server *server, cel_runtime *runtime)
         return r;
 }
 
-static int server_new(cel_runtime *runtime, cel_transport *transport, const cel_target *target,
-                      const cel_rpc_server_options *options, unsigned lanes_n, cel_rpc_server **ret_server)
+/* All but dispatch_init(). */
+static int server_new(cel_ctx *ctx, cel_transport *transport, const cel_target *target,
+                      const cel_rpc_server_options *options, cel_rpc_server **ret_server)
 {
-        cel_rpc_server *server = calloc(1, sizeof(*server) + lanes_n * sizeof(server->lanes[0]));
+        cel_runtime *runtime = cel_ctx_runtime(ctx);
+        int r = check_server_options(ctx, transport, target, options);
 
+        if (r < 0)
+                return r;
+        unsigned lanes_n = dispatch_count_lanes(options->endpoints, options->endpoints_n);
+        cel_rpc_server *server = calloc(1, sizeof(*server) + lanes_n * sizeof(server->lanes[0]));
         if (!server)
-                return CEL_ENOMEM;
+                return cel_fail(ctx, CEL_ENOMEM, "%s", cel_error_text(CEL_ENOMEM));
         server->transport = transport;
         server->driver = cel__transport_driver(transport);
         server->bus = cel__transport_bus(transport);
@@ -467,16 +440,19 @@ static int server_new(cel_runtime *runtime, cel_transport *transport, const cel_
         if (options->serializer)
                 server->serializer = *options->serializer;
         server->concurrency = options->concurrency ? options->concurrency : CONCURRENCY_DEFAULT;
-        set_target(server, target);
-        int r = turns_init(server, options);
+        snprintf(server->exchange, sizeof(server->exchange), "%s",
+                 target->exchange ? target->exchange : "openstack");
+        snprintf(server->topic, sizeof(server->topic), "%s", target->topic);
+        snprintf(server->server, sizeof(server->server), "%s", target->server);
+        r = turns_init(server, options);
         if (r >= 0)
                 r = make_parts(server, runtime);
         if (r >= 0)
                 r = cel__task_spawn_on(cel__runtime_system_scope(runtime), server->intake.loop, NULL,
-                                       "rpc-server", keep, server, NULL);
+                                       "rpc-server", keep_server, server, NULL);
         if (r < 0) {
-                destroy(server);
-                return r;
+                server_destroy(server);
+                return cel_fail(ctx, r, "%s", cel_error_text(r));
         }
         cel__transport_hold(transport);
         *ret_server = server;
@@ -486,18 +462,11 @@ static int server_new(cel_runtime *runtime, cel_transport *transport, const cel_
 int cel_rpc_server_new(cel_ctx *ctx, cel_transport *transport, const cel_target *target,
                        const cel_rpc_server_options *options, cel_rpc_server **ret_server)
 {
-        cel_rpc_server *server;
-        int r = check(ctx, transport, target, options);
+        int r = server_new(ctx, transport, target, options, ret_server);
 
-        if (r < 0)
-                return r;
-        r = server_new(cel_ctx_runtime(ctx), transport, target, options,
-                       dispatch_count_lanes(options->endpoints, options->endpoints_n), &server);
-        if (r < 0)
-                return cel_fail(ctx, r, "%s", cel_error_text(r));
-        dispatch_init(server, options->endpoints, options->endpoints_n, options->ping);
-        *ret_server = server;
-        return 0;
+        if (r >= 0)
+                dispatch_init(*ret_server, options->endpoints, options->endpoints_n, options->ping);
+        return r;
 }
 
 int cel_rpc_server_open(cel_ctx *ctx, cel_transport *transport, const cel_target *target,
@@ -505,16 +474,12 @@ int cel_rpc_server_open(cel_ctx *ctx, cel_transport *transport, const cel_target
 {
         cel_endpoint endpoint = {
                 .name_space = target->name_space, .version = target->version, .methods = methods};
-        cel_rpc_server_options options = {.endpoints_n = 0};
-        cel_rpc_server *server;
-        int r = check(ctx, transport, target, &options);
+        cel_rpc_server_options options = {.endpoints = &endpoint, .endpoints_n = 1};
+        cel_rpc_server *server = NULL;
+        int r = server_new(ctx, transport, target, &options, &server);
 
         if (r < 0)
                 return r;
-        r = server_new(cel_ctx_runtime(ctx), transport, target, &options, dispatch_count_lanes(&endpoint, 1),
-                       &server);
-        if (r < 0)
-                return cel_fail(ctx, r, "%s", cel_error_text(r));
         server->own_endpoint = endpoint;
         dispatch_init(server, &server->own_endpoint, 1, false);
         r = cel_rpc_server_start(ctx, server);
