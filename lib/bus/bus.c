@@ -359,10 +359,10 @@ int cel__bus_publish(cel_ctx *ctx, cel__bus *bus, const cel_message *message, bo
 {
         call *c;
 
-        if (message->body_bytes > CEL__BUS_BODY_BYTES_MAX)
+        if (message->body_bytes > STORE_BODY_BYTES_MAX)
                 return cel_fail(ctx, CEL_ETOOBIG,
                                 "the message's body has %zu bytes, and at most %d are allowed",
-                                message->body_bytes, CEL__BUS_BODY_BYTES_MAX);
+                                message->body_bytes, STORE_BODY_BYTES_MAX);
         int r = call_new(ctx, sizeof(*c), run_publish, &c);
         if (r < 0)
                 return r;

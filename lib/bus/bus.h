@@ -16,8 +16,6 @@ typedef struct cel__bus cel__bus;
 typedef struct cel__bus_consumer cel__bus_consumer;
 typedef struct cel__bus_lease cel__bus_lease;
 
-enum { CEL__BUS_BODY_BYTES_MAX = 128 * 1024 * 1024 };
-
 /* Open a bus on the ctx's loop; its thread opens the file. `options` are copied. Waits: never.
  * Errors: CEL_ENOMEM, CEL_ESYSTEM. */
 int cel__bus_open(cel_ctx *ctx, const cel__bus_options *options, cel__bus **ret_bus);

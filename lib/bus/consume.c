@@ -253,7 +253,7 @@ static int load_one(cel__bus *bus, store_grant *grant, size_t body_bytes_max)
                         : store_fetch(&bus->store, grant->consumer, grant->message, body_bytes_max,
                                       &grant->content);
         if (r == 0) /* it is gone, or too big for now */
-                return body_bytes_max == CEL__BUS_BODY_BYTES_MAX;
+                return body_bytes_max == STORE_BODY_BYTES_MAX;
         cel__bus_lease *lease = r > 0 || r == CEL_EDECODE ? lease_new(consumer, grant->message) : NULL;
         if (!lease)
                 return 0;
@@ -317,7 +317,7 @@ void consume_load(cel__bus *bus, size_t body_bytes_max)
         if (to_fetch > 1)
                 store_exec(&bus->store, COMMIT, "", 0, 0, 0);
         bus->granted_n -= i;
-        if (bus->granted_n > 0 && body_bytes_max == CEL__BUS_BODY_BYTES_MAX) {
+        if (bus->granted_n > 0 && body_bytes_max == STORE_BODY_BYTES_MAX) {
                 bus->starved = true;
                 if (bus->loaded < LOADED_BYTES_MAX) /* it cannot be read now, or there is room again */
                         bus->retry_ms = bus_now_ms() + RETRY_MS;

@@ -71,8 +71,8 @@ static line *read_line(store *s, const sql_statement *statement)
                 return NULL;
         cel__list_init(&l->node);
         l->queue = sql_int(statement, 0);
-        l->policy = (queue_policy){.durable = true,
-                                   .auto_delete = sql_int(statement, 2),
+        l->policy = (queue_policy){.durable = !(sql_int(statement, 2) & TRANSIENT),
+                                   .auto_delete = sql_int(statement, 2) & AUTO_DELETE,
                                    .expires_ms = sql_int(statement, 3),
                                    .ttl_ms = sql_int(statement, 4),
                                    .length_max = sql_int(statement, 5),
@@ -179,7 +179,9 @@ static int look(store *s, line *l)
                 r = list_takers(s, l);
         if (r < 0)
                 return r;
-        l->next = l->takers_n > 1 ? cel__random_below(l->takers_n) : 0;
+        l->next = 0;
+        if (l->takers_n > 1)
+                l->next = s->stands_in ? s->turns[l->queue % STORE_BUCKETS] : cel__random_below(l->takers_n);
         l->looked = true;
         return 0;
 }
@@ -203,6 +205,8 @@ int line_take_place(store *s, line *l, taker **ret_taker)
                 t->room--;
                 t->given++;
                 l->next = (l->next + i + 1) % l->takers_n;
+                if (l->takers_n > 1)
+                        s->turns[l->queue % STORE_BUCKETS] = l->next;
                 *ret_taker = t;
                 return 1;
         }

@@ -52,6 +52,7 @@ typedef enum statement_name {
         MESSAGE_FETCH,
         MESSAGE_MOVING,
         MESSAGE_STICK,
+        MESSAGE_POSTPONE,
         MESSAGE_RETURN,
         MESSAGE_DELETE,
         MESSAGE_IS_READY,
@@ -66,6 +67,7 @@ typedef enum statement_name {
         MESSAGES_DELETE,
         MESSAGES_DUE,
         MESSAGE_NEXT_DUE,
+        MEASURE,
         STATEMENTS_N,
 } statement_name;
 
@@ -86,6 +88,9 @@ typedef enum statement_name {
 
 /* The lease of a message that is to move on to a queue that is not there: nobody's. */
 #define STUCK INT64_C(-1)
+
+/* The bits of the column `auto_delete`, of queues and of exchanges. Only a store that stands in has what is TRANSIENT; no file does. */
+enum { AUTO_DELETE = 1, TRANSIENT = 2 };
 
 /* A consumer that may take messages. */
 typedef struct taker {

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { POSTPONED_MS = 1000 }; /* after which a dead letter that no queue took is tried again */
+
 /* --- Rows ------------------------------------------------------------------------------------- */
 
 /* The message in the row that `statement` has; what it points to is there until the next row. */
@@ -27,9 +29,9 @@ static int read_message(store *s, const sql_statement *statement, cel_message *m
         m->has_priority = sql_has(statement, NUMBERS + 2);
         m->priority = (uint8_t)sql_int(statement, NUMBERS + 2);
         const void *bytes = sql_blob(statement, NUMBERS + 3, &n);
-        if (bytes && cel__headers_borrow(headers, bytes, n) < 0)
+        if (cel__headers_borrow(headers, bytes, n) < 0)
                 return store_refuse(s, CEL_EDECODE, "bus %s: a message's headers are damaged", s->db.file);
-        m->headers = bytes ? headers : NULL;
+        m->headers = sql_has(statement, NUMBERS + 3) ? headers : NULL;
         m->body = sql_blob(statement, NUMBERS + 4, &m->body_bytes);
         return 0;
 }
@@ -67,6 +69,8 @@ static int add_row(store *s, const line *l, const taker *t, int64_t due_ms, cons
         size_t headers_n = 0;
         const uint8_t *headers = m->headers ? cel__headers_bytes(m->headers, &headers_n) : NULL;
 
+        if (m->headers && !headers) /* they are there, and empty */
+                headers = (const uint8_t *)"";
         return sql_run(&s->db, &s->statements[MESSAGE_ADD],
                        "ioio"
                        "ttttttttttt"
@@ -115,7 +119,7 @@ static int put(store *s, line *l, const cel_message *m)
                 return r < 0 ? r : 0;
         }
         l->backlog = true;
-        l->grown = l->policy.length_max != POLICY_NONE;
+        l->grown = l->policy.length_max != POLICY_NONE && !l->policy.refuses;
         if (due_ms && due_ms < s->due_ms)
                 s->due_ms = due_ms;
         return 0;
@@ -136,29 +140,34 @@ static int put_all(store *s, const cel_message *m)
         return 0;
 }
 
-/* Does one of the queues take no more? */
-static int check_lengths(store *s)
+/* Take the queues that refuse more messages out of s->targets. Errors: CEL_ENACK: there was such a queue. */
+static int drop_full(store *s)
 {
         sql_statement *count = &s->statements[MESSAGES_READY_COUNT];
+        size_t kept = 0;
+        int result = 0;
 
         for (size_t i = 0; i < s->targets_n; i++) {
+                bool full = false;
                 line *l;
                 int r = line_by_id(s, s->targets[i], &l);
 
+                if (r > 0 && l->policy.refuses && l->policy.length_max != POLICY_NONE &&
+                    (r = sql_query(&s->db, count, "i", l->queue)) > 0) {
+                        full = sql_int(count, 0) >= l->policy.length_max;
+                        sql_end(count);
+                }
                 if (r < 0)
                         return r;
-                if (r == 0 || !l->policy.refuses || l->policy.length_max == POLICY_NONE)
-                        continue;
-                r = sql_query(&s->db, count, "i", l->queue);
-                if (r < 0)
-                        return r;
-                bool full = sql_int(count, 0) >= l->policy.length_max;
-                sql_end(count);
                 if (full)
-                        return store_refuse(s, CEL_ENACK, "queue \"%s\" has %lld messages and takes no more",
-                                            l->name, (long long)l->policy.length_max);
+                        result = store_refuse(s, CEL_ENACK,
+                                              "queue \"%s\" has %lld messages and takes no more", l->name,
+                                              (long long)l->policy.length_max);
+                else
+                        s->targets[kept++] = s->targets[i];
         }
-        return 0;
+        s->targets_n = kept;
+        return result;
 }
 
 int store_publish(store *s, const cel_message *m, bool mandatory)
@@ -173,17 +182,28 @@ int store_publish(store *s, const cel_message *m, bool mandatory)
                 return store_refuse(s, CEL_EUNROUTABLE,
                                     "no queue is bound to exchange \"%s\" with key \"%s\"", exchange, key);
         if (r >= 0)
-                r = check_lengths(s);
-        return r < 0 ? r : put_all(s, m);
+                r = drop_full(s);
+        if (r < 0 && (r != CEL_ENACK || !s->stands_in))
+                return r;
+        int put_result = put_all(s, m);
+        return put_result < 0 ? put_result : r;
 }
 
 /* --- Dead letters ----------------------------------------------------------------------------- */
 
-/* Nobody takes it: it stays, or it is lost. */
-static int give_up(store *s, const line *l, int64_t message)
+/* No queue takes the dead letter: the message stays, or it is lost. Stuck, it waits for a declaration; room in a queue that is `full`
+ * comes without one. */
+static int give_up(store *s, const line *l, int64_t message, bool full)
 {
-        return l->policy.keeps ? store_exec(s, MESSAGE_STICK, "ii", STUCK, message, 0)
-                               : store_exec(s, MESSAGE_DELETE, "i", message, 0, 0);
+        int64_t due_ms = s->now_ms + POSTPONED_MS;
+
+        if (!l->policy.keeps)
+                return store_exec(s, MESSAGE_DELETE, "i", message, 0, 0);
+        if (!full && !s->stands_in)
+                return store_exec(s, MESSAGE_STICK, "ii", STUCK, message, 0);
+        if (due_ms < s->due_ms)
+                s->due_ms = due_ms;
+        return store_exec(s, MESSAGE_POSTPONE, "ii", due_ms, message, 0);
 }
 
 /* What went round by itself, and by nobody's rejection, would do so for ever. */
@@ -215,10 +235,14 @@ static int move(store *s, line *l, int64_t message, const cel_message *from, con
         m.expiration = NULL; /* it would be dead at once again; the headers have it */
         int r = store_route(s, m.exchange, m.routing_key);
         if (r == CEL_ENOTFOUND || (r >= 0 && s->targets_n == 0))
-                return give_up(s, l, message);
+                return give_up(s, l, message, false);
         if (r >= 0)
                 r = drop_circles(s, headers);
         if (r == 0)
+                r = drop_full(s);
+        if (r == CEL_ENACK && s->targets_n == 0)
+                return give_up(s, l, message, true);
+        if (r == 0 || r == CEL_ENACK)
                 r = put_all(s, &m);
         return r < 0 ? r : store_exec(s, MESSAGE_DELETE, "i", message, 0, 0);
 }
@@ -327,6 +351,18 @@ int store_release(store *s, int64_t queue, int64_t consumer, int64_t message)
         int r = give_back(s, queue, consumer, message, false);
 
         return r < 0 ? r : disturb(s, queue);
+}
+
+int store_measure(store *s, int64_t *ret_messages, int64_t *ret_bytes)
+{
+        sql_statement *measure = &s->statements[MEASURE];
+        int r = sql_query(&s->db, measure, "");
+
+        if (r <= 0)
+                return r;
+        *ret_messages = sql_int(measure, 0);
+        *ret_bytes = sql_int(measure, 1);
+        return sql_end(measure);
 }
 
 /* --- Time ------------------------------------------------------------------------------------- */

@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+enum { PAGE_BYTES = 4096 };
+
 /* --- Errors ----------------------------------------------------------------------------------- */
 
 static const struct {
@@ -113,6 +115,13 @@ int sql_open(sql *db, const char *file, const sql_options *options, sql_statemen
                                  options->sync_always ? "PRAGMA synchronous = FULL"
                                                       : "PRAGMA synchronous = NORMAL",
                                  NULL, NULL, NULL);
+        if (r == SQLITE_OK && options->bytes_max > 0) {
+                char text[96];
+
+                snprintf(text, sizeof(text), "PRAGMA page_size = %d; PRAGMA max_page_count = %lld",
+                         PAGE_BYTES, (long long)(options->bytes_max / PAGE_BYTES));
+                r = sqlite3_exec(opened, text, NULL, NULL, NULL);
+        }
         if (r == SQLITE_OK)
                 return 0;
         r = fail(db, r);

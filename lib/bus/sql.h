@@ -37,9 +37,10 @@ typedef struct sql {
 } sql;
 
 typedef struct sql_options {
-        bool must_exist;  /* else it is made */
-        bool sync_always; /* each commit reaches the disk before it is confirmed */
-        int busy_ms;      /* for how long to wait for a program that has it locked */
+        bool must_exist;   /* else it is made */
+        bool sync_always;  /* each commit reaches the disk before it is confirmed */
+        int busy_ms;       /* for how long to wait for a program that has it locked */
+        int64_t bytes_max; /* of the database; 0: any */
 } sql_options;
 
 /* Open a file, in WAL mode; NULL: a new database in memory, which uses no file at all. `statements` are borrowed until sql_close().

@@ -76,8 +76,8 @@ static const char *const texts[STATEMENTS_N] = {
         [NUMBER_DRAW] = "UPDATE sqlite_sequence SET seq = seq + 1 WHERE name = 'processes' RETURNING seq",
 
         [EXCHANGE_ADD] = "INSERT INTO exchanges VALUES(?, ?, ?)",
-        [EXCHANGE_FIND] = "SELECT kind FROM exchanges WHERE name = ?",
-        [EXCHANGE_DELETE_UNUSED] = "DELETE FROM exchanges WHERE name = ? AND auto_delete AND NOT EXISTS"
+        [EXCHANGE_FIND] = "SELECT kind, auto_delete FROM exchanges WHERE name = ?",
+        [EXCHANGE_DELETE_UNUSED] = "DELETE FROM exchanges WHERE name = ? AND auto_delete & 1 AND NOT EXISTS"
                                    " (SELECT 1 FROM bindings WHERE exchange = exchanges.name)",
 
         [QUEUE_ADD] = "INSERT INTO queues(name, owner, " POLICY_COLUMNS
@@ -112,6 +112,7 @@ static const char *const texts[STATEMENTS_N] = {
                           " WHERE id = ? AND lease = ? AND ifnull(length(body), 0) <= ?",
         [MESSAGE_MOVING] = "SELECT returned, " MESSAGE_COLUMNS " FROM messages WHERE id = ?",
         [MESSAGE_STICK] = "UPDATE messages SET lease = ?, aged = 1 WHERE id = ?",
+        [MESSAGE_POSTPONE] = "UPDATE messages SET due = ? WHERE id = ?",
         [MESSAGE_RETURN] = "UPDATE messages SET lease = NULL, aged = 0, returned = returned | ?"
                            " WHERE id = ? AND lease = ?",
         [MESSAGE_DELETE] = "DELETE FROM messages WHERE id = ?",
@@ -132,6 +133,8 @@ static const char *const texts[STATEMENTS_N] = {
         [MESSAGES_DUE] =
                 "SELECT id, queue FROM messages WHERE due <= ? AND lease IS NULL ORDER BY due LIMIT 1",
         [MESSAGE_NEXT_DUE] = "SELECT min(due) FROM messages WHERE due IS NOT NULL AND lease IS NULL",
+        [MEASURE] = "SELECT (SELECT count(*) FROM messages), (page_count - freelist_count) * page_size"
+                    " FROM pragma_page_count, pragma_freelist_count, pragma_page_size",
 };
 
 int store_refuse(store *s, int code, const char *format, ...)
@@ -190,15 +193,14 @@ static int make_private(store *s, const char *file)
 
 static int make_tables(store *s, const char *file)
 {
-        char text[sizeof(schema) + 128];
+        char text[128];
         int r = file ? make_private(s, file) : 0;
 
-        if (r < 0)
-                return r;
-
-        snprintf(text, sizeof(text), "%s PRAGMA application_id = %d; PRAGMA user_version = %d;", schema,
-                 APPLICATION_ID, SCHEMA_VERSION);
-        return sql_script(&s->db, text);
+        if (r >= 0)
+                r = sql_script(&s->db, schema);
+        snprintf(text, sizeof(text), "PRAGMA application_id = %d; PRAGMA user_version = %d;", APPLICATION_ID,
+                 SCHEMA_VERSION);
+        return r < 0 ? r : sql_script(&s->db, text);
 }
 
 /* Files of the same version from before there was this index get it, too. It is for each declaration, see free_stuck(). */

@@ -20,8 +20,9 @@
 enum {
         STORE_STATEMENTS_MAX = 80,
         STORE_BUCKETS = 64,
-        STORE_UNSETTLED_MAX = 65535, /* of one consumer */
-        STORE_SWEEP_MAX = 256,       /* expired messages in one transaction */
+        STORE_BODY_BYTES_MAX = 128 * 1024 * 1024, /* for callers to check */
+        STORE_UNSETTLED_MAX = 65535,              /* of one consumer */
+        STORE_SWEEP_MAX = 256,                    /* expired messages in one transaction */
 };
 
 #define STORE_NEVER INT64_MAX
@@ -58,6 +59,11 @@ typedef struct store {
         bool returned;    /* messages went back to their queue: they may expire there */
         int64_t *targets; /* owned; the queues that a message goes to */
         size_t targets_n, targets_capacity;
+        /* For a store in memory that stands in for RabbitMQ in tests; to be set after store_open(). Declarations have to agree on
+         * `durable`, consumers take strict turns, a full queue keeps no message from other queues, and a dead letter that has nowhere to
+         * go waits in its queue. */
+        bool stands_in;
+        size_t turns[STORE_BUCKETS]; /* then: which consumer is next, by the number of the queue */
 } store;
 
 /* Open a bus's file, and make it what it is to be if it is new. With a `file` of NULL the store is new, in memory, and nobody else's:
@@ -125,6 +131,8 @@ int store_fetch(store *s, int64_t consumer, int64_t message, size_t body_bytes_m
 int store_settle(store *s, int64_t queue, int64_t consumer, int64_t message, cel_settlement how);
 /* It was given to the consumer, who never saw it: to its place, as if it had not been. */
 int store_release(store *s, int64_t queue, int64_t consumer, int64_t message);
+/* How many messages all queues have, and how many bytes the store uses. Goes through all messages. */
+int store_measure(store *s, int64_t *ret_messages, int64_t *ret_bytes);
 /* What is due expires, STORE_SWEEP_MAX at most; then s->due_ms is when to come again. */
 int store_sweep(store *s);
 

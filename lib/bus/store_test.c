@@ -499,6 +499,28 @@ TEST(a_dead_letter_that_must_arrive_waits_for_its_queue)
         world_fini(&w);
 }
 
+TEST(a_dead_letter_that_must_arrive_waits_for_room_and_pushes_no_message_out)
+{
+        world w;
+
+        world_init(&w);
+        declare_with(&w, "work", (const char *[]){"x-max-length", "1", "x-overflow", "reject-publish", NULL});
+        declare_with(&w, "wait",
+                     (const char *[]){"x-message-ttl", "100", "x-dead-letter-exchange", "",
+                                      "x-dead-letter-routing-key", "work", "x-overflow", "reject-publish",
+                                      "x-dead-letter-strategy", "at-least-once", NULL});
+        CHECK_INT(publish(&w, "", "work", "first"), 0);
+        CHECK_INT(publish(&w, "", "wait", "second"), 0);
+        sweep(&w, 100);
+        check_waiting(&w, "work", 1);
+        consume(&w, "work", ALICE, 10);
+        check_grants(&w, "1:first");
+        CHECK_INT(w.s.due_ms, w.now_ms + 1000);
+        sweep(&w, 1000);
+        check_grants(&w, "1:second");
+        world_fini(&w);
+}
+
 TEST(what_is_rejected_goes_to_dead_letters_or_to_nowhere)
 {
         world w;
@@ -753,5 +775,27 @@ TEST(a_store_in_memory_has_no_file_and_is_nobody_elses)
         CHECK_INT(store_end(&w.s, CEL_EIO), CEL_EIO);
         check_waiting(&w, "q", 0);
         store_close(&other.s);
+        store_close(&w.s);
+}
+
+TEST(a_store_says_how_much_it_has_and_grows_no_further_than_it_may)
+{
+        enum { BYTES_MAX = 1 << 20, BODY_BYTES = 100000 };
+        static const char body[BODY_BYTES];
+        const cel_message large = {.routing_key = "q", .body = body, .body_bytes = sizeof(body)};
+        world w = {.now_ms = START_MS};
+        int64_t published = -1, messages, bytes;
+        int r = 0;
+
+        CHECK_INT(store_open(&w.s, NULL, &(sql_options){.bytes_max = BYTES_MAX}), 0);
+        declare(&w, &(cel_queue){.name = "q"});
+        for (; r >= 0 && published < 100; published++) {
+                begin(&w);
+                r = store_end(&w.s, store_publish(&w.s, &large, true));
+        }
+        CHECK_INT(r, CEL_EFULL);
+        CHECK_INT(store_measure(&w.s, &messages, &bytes), 1);
+        CHECK_INT(messages, published);
+        CHECK(bytes > published * BODY_BYTES && bytes > BYTES_MAX - 2 * BODY_BYTES && bytes <= BYTES_MAX);
         store_close(&w.s);
 }

@@ -432,7 +432,7 @@ static void turn(cel__bus *bus, cel__list *jobs)
         if (bus->open && bus->lost && !bus->left)
                 consume_find_lost(bus);
         if (bus->open && bus->granted_n > 0 && !bus->left)
-                consume_load(bus, CEL__BUS_BODY_BYTES_MAX);
+                consume_load(bus, STORE_BODY_BYTES_MAX);
         consume_hand_over(bus);
         /* After one the WAL begins anew, and takes no more room on a full disk. */
         if (bus->open && (store_wants_checkpoint(&bus->store) || bus->retry_ms))

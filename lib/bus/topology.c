@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { NAME_BYTES_MAX = 255 };
+
 /* --- Routes ----------------------------------------------------------------------------------- */
 
 static int add_target(store *s, int64_t queue)
@@ -45,15 +47,20 @@ static int add_found(store *s, sql_statement *found, int r, const char *key)
         return r;
 }
 
-/* Returns 1, with the exchange's kind: 'd'irect, 'f'anout or 't'opic; or 0: there is none. */
-static int find_exchange(store *s, const char *name, char *ret_kind)
+typedef struct exchange_settings {
+        char kind;     /* 'd'irect, 'f'anout or 't'opic */
+        int64_t flags; /* AUTO_DELETE, TRANSIENT */
+} exchange_settings;
+
+/* Returns 1, or 0: there is none. */
+static int find_exchange(store *s, const char *name, exchange_settings *ret_settings)
 {
         sql_statement *find = &s->statements[EXCHANGE_FIND];
         int r = sql_query(&s->db, find, "t", name);
 
         if (r <= 0)
                 return r;
-        *ret_kind = *sql_text(find, 0);
+        *ret_settings = (exchange_settings){.kind = *sql_text(find, 0), .flags = sql_int(find, 1)};
         return sql_end(find);
 }
 
@@ -66,8 +73,8 @@ int store_route(store *s, const char *exchange, const char *key)
 {
         sql_statement *all = &s->statements[BINDINGS_ALL], *exact = &s->statements[BINDINGS_EXACT],
                       *patterns = &s->statements[BINDINGS_PATTERNS];
+        exchange_settings found;
         line *l;
-        char kind;
 
         s->targets_n = 0;
         if (!*exchange) {
@@ -75,13 +82,13 @@ int store_route(store *s, const char *exchange, const char *key)
 
                 return r > 0 ? add_target(s, l->queue) : r;
         }
-        int r = find_exchange(s, exchange, &kind);
+        int r = find_exchange(s, exchange, &found);
         if (r <= 0)
                 return r < 0 ? r : no_exchange(s, exchange);
-        if (kind == 'f')
+        if (found.kind == 'f')
                 return add_found(s, all, sql_query(&s->db, all, "t", exchange), NULL);
         r = add_found(s, exact, sql_query(&s->db, exact, "tt", exchange, key), NULL);
-        if (r >= 0 && kind == 't')
+        if (r >= 0 && found.kind == 't')
                 r = add_found(s, patterns, sql_query(&s->db, patterns, "t", exchange), key);
         return r;
 }
@@ -91,8 +98,9 @@ int store_route(store *s, const char *exchange, const char *key)
 static int add_queue(store *s, const char *name, const queue_policy *p, bool own)
 {
         return sql_run(&s->db, &s->statements[QUEUE_ADD], "toiiiiiiiitt", name, own ? s->process : INT64_C(0),
-                       p->auto_delete, p->expires_ms, p->ttl_ms, p->length_max, p->priority_max, p->refuses,
-                       p->single, p->keeps, p->dead_letter_exchange, p->dead_letter_key);
+                       p->auto_delete | (p->durable ? 0 : TRANSIENT), p->expires_ms, p->ttl_ms, p->length_max,
+                       p->priority_max, p->refuses, p->single, p->keeps, p->dead_letter_exchange,
+                       p->dead_letter_key);
 }
 
 /* Nobody consumes it: how long may it stay? */
@@ -112,22 +120,18 @@ static int set_due(store *s, const line *l)
 
 static int declare_queue(store *s, const cel_queue *queue, bool own, line **ret_line)
 {
-        enum { NAME_BYTES_MAX = 255 };
         queue_policy policy;
-        int r = strlen(queue->name) > NAME_BYTES_MAX
-                        ? store_refuse(s, CEL_EINVAL, "a queue's name is longer than %d bytes",
-                                       NAME_BYTES_MAX)
-                        : line_by_name(s, queue->name, ret_line);
+        int r = line_by_name(s, queue->name, ret_line);
 
         if (r == 0 && queue->passive)
                 return store_refuse(s, CEL_ENOTFOUND, "no queue '%s' on bus %s", queue->name, s->db.file);
         if (r < 0 || queue->passive || (r > 0 && (queue->as_it_is || queue->awaited)))
-                return r < 0 ? r : 0;
+                return r < 0 ? r : set_due(s, *ret_line);
         bool is_there = r > 0;
         r = policy_read(queue, &policy, s->db.why, sizeof(s->db.why));
         if (r < 0)
-                return r;
-        policy.durable = true; /* everything is, whatever is asked for */
+                return r == CEL_ENOMEM ? store_refuse(s, r, "out of memory") : r;
+        policy.durable |= !s->stands_in; /* in a file everything is, whatever is asked for */
         r = is_there ? policy_check_same(&(*ret_line)->policy, &policy, queue->name, s->db.why,
                                          sizeof(s->db.why))
                      : add_queue(s, queue->name, &policy, own);
@@ -139,21 +143,30 @@ static int declare_queue(store *s, const cel_queue *queue, bool own, line **ret_
 
 static int declare_exchange(store *s, const cel_queue *queue)
 {
-        char wanted = queue->fanout ? 'f' : 't', kind;
-        int r = find_exchange(s, queue->exchange, &kind);
+        exchange_settings wanted = {.kind = queue->fanout ? 'f' : 't',
+                                    .flags = queue->fanout ? AUTO_DELETE : 0},
+                          found;
+        int r = find_exchange(s, queue->exchange, &found);
 
+        if (s->stands_in)
+                wanted.flags |= (queue->auto_delete ? AUTO_DELETE : 0) |
+                                (queue->durable && !queue->exchange_awaited ? 0 : TRANSIENT);
         if (r == 0 && queue->exchange_passive)
                 return no_exchange(s, queue->exchange);
-        if (r > 0 && !queue->exchange_passive && !queue->as_it_is && !queue->exchange_awaited &&
-            kind != wanted)
-                return store_refuse(
-                        s, CEL_ECONFLICT,
-                        "inequivalent arg 'type' for exchange '%s' on bus %s: it exists with another one",
-                        queue->exchange, s->db.file);
         if (r == 0)
-                r = sql_run(&s->db, &s->statements[EXCHANGE_ADD], "tti", queue->exchange,
-                            queue->fanout ? "fanout" : "topic", (int64_t)queue->fanout);
-        return r < 0 ? r : 0;
+                return sql_run(&s->db, &s->statements[EXCHANGE_ADD], "tti", queue->exchange,
+                               queue->fanout ? "fanout" : "topic", wanted.flags);
+        if (r < 0 || queue->exchange_passive || queue->as_it_is || queue->exchange_awaited)
+                return r;
+        int64_t other = s->stands_in ? found.flags ^ wanted.flags : 0;
+        if (found.kind == wanted.kind && !other)
+                return 0;
+        return store_refuse(s, CEL_ECONFLICT,
+                            "inequivalent arg '%s' for exchange '%s' on bus %s: it exists with another one",
+                            found.kind != wanted.kind ? "type"
+                            : other & TRANSIENT       ? "durable"
+                                                      : "auto_delete",
+                            queue->exchange, s->db.file);
 }
 
 /* There is a new way: what had nowhere to go may have now. */
@@ -174,15 +187,24 @@ static int free_stuck(store *s)
         return r < 0 ? r : 0;
 }
 
+static bool is_too_long(const char *name)
+{
+        return name && strlen(name) > NAME_BYTES_MAX;
+}
+
 int store_declare(store *s, const cel_queue *queue, bool own)
 {
         bool has_exchange = queue->exchange && *queue->exchange;
         const char *key = queue->binding_key ? queue->binding_key : "";
         line *l;
-        int r = has_exchange ? declare_exchange(s, queue) : 0;
 
+        if (is_too_long(queue->name) || is_too_long(queue->exchange) || is_too_long(key))
+                return store_refuse(s, CEL_EINVAL, "a name is longer than %d bytes", NAME_BYTES_MAX);
+        if (s->stands_in && queue->exchange && !has_exchange)
+                return store_refuse(s, CEL_EACCESS, "nothing is declared about the default exchange");
+        int r = has_exchange ? declare_exchange(s, queue) : 0;
         if (r < 0 || !queue->name)
-                return r;
+                return r < 0 ? r : 0;
         r = declare_queue(s, queue, own, &l);
         if (r >= 0 && has_exchange && !queue->passive)
                 r = sql_run(&s->db, &s->statements[BINDING_ADD], "titi", queue->exchange,
