@@ -8,11 +8,11 @@
  *
  * bus:// is a bus in a file, for the processes of one machine: docs/BUS.md.
  *
- * memory:// is a bus within this process, for tests: everything here works on it, and its time is the runtime's clock, so that a
- * test which holds the clock holds the bus. All transports of one name share it, whatever loop they are on; with the last of
- * them it ends. It does what RabbitMQ does with the same queues: priorities, limits, times to live, dead letters; it has no
- * streams, and of exchanges the default one, topic and fanout. It holds at most 1,000,000 messages and 1 GiB: then publishing
- * is CEL_EFULL. It has no options.
+ * memory:// is a bus within this process, for tests: everything here works on it, and its time is the runtime's clock in whole
+ * milliseconds, so that a test which holds the clock holds the bus. All transports of one name share it, whatever loop they are on;
+ * with the last of them it ends, and gives its memory back. It does what RabbitMQ does with the same queues: priorities, limits,
+ * times to live, dead letters; it has no streams, and of exchanges the default one, amq.direct, topic and fanout. It holds at most
+ * 1,000,000 messages and 1 GiB: then publishing is CEL_EFULL. It has no options.
  *
  * RabbitMQ's options are those of oslo.messaging's [oslo_messaging_rabbit] group, all of them, under their own names; an
  * unknown name is an error, and what changes nothing here is told in the log (TRANSPORT-OPTION-UNUSED). Those about queues

@@ -112,18 +112,24 @@ static int use(cel_ctx *ctx, void *arg)
         return 0;
 }
 
+static void run_with(world *w, cel_task_fn fn)
+{
+        cel_runtime *runtime;
+
+        CHECK_INT(cel_runtime_new(NULL, &runtime), 0);
+        CHECK_INT(cel_runtime_run(runtime, "test", fn, w), 0);
+        cel_runtime_free(runtime);
+}
+
 static void in_a_folder(cel_task_fn fn)
 {
         static const char *const endings[] = {"", "-lock", "-wal", "-shm"};
         world w = {.folder = "/tmp/celadon-bus-XXXXXX"};
-        cel_runtime *runtime;
         char name[96];
 
         CHECK(mkdtemp(w.folder));
         snprintf(w.url, sizeof(w.url), "bus://%s/bus.db", w.folder);
-        CHECK_INT(cel_runtime_new(NULL, &runtime), 0);
-        CHECK_INT(cel_runtime_run(runtime, "test", fn, &w), 0);
-        cel_runtime_free(runtime);
+        run_with(&w, fn);
         for (size_t i = 0; i < sizeof(endings) / sizeof(endings[0]); i++) {
                 snprintf(name, sizeof(name), "%s/bus.db%s", w.folder, endings[i]);
                 unlink(name);
@@ -134,4 +140,9 @@ static void in_a_folder(cel_task_fn fn)
 TEST(no_message_is_lost_whichever_allocation_fails)
 {
         in_a_folder(use);
+}
+
+TEST(no_message_is_lost_by_a_bus_in_memory_whichever_allocation_fails)
+{
+        run_with(&(world){.url = "memory://test"}, use);
 }

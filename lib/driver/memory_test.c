@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * What needs a clock in the test's hand, and more loops than one. All else is in tests/conformance. */
+#include "base/sanitizers.h"
 #include "fixture.h"
 #include "test.h"
 
 #include <celadon/consumer.h>
 #include <celadon/rpc_server.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 enum { MESSAGES = 100 };
 
@@ -197,6 +200,146 @@ TEST(a_bus_ends_with_its_last_transport)
         CHECK_RESULT(fixture_spawn(&w.f, "inspector", inspect, &w), CEL_ENOTFOUND);
         world_fini(&w);
 }
+
+TEST(messages_expire_also_when_the_first_transport_has_left)
+{
+        cel_auto(cel_headers) *arguments = NULL;
+        world w;
+
+        world_init(&w);
+        cel_transport *first = w.transport;
+        act(&w, open_transport);
+        act(&w, consume);
+        CHECK_INT(cel_headers_new(&arguments), 0);
+        CHECK_INT(cel_headers_set_str(arguments, "x-dead-letter-exchange", ""), 0);
+        CHECK_INT(cel_headers_set_str(arguments, "x-dead-letter-routing-key", "q"), 0);
+        w.queue = (cel_queue){.name = "wait", .arguments = arguments};
+        act(&w, declare);
+        w.message = (cel_message){.routing_key = "wait", .expiration = "50"};
+        act(&w, publish);
+        cel_transport_free(first);
+        cel_task *receiver = fixture_spawn(&w.f, "receiver", receive, &w);
+        fixture_advance_ms(&w.f, 49);
+        CHECK_PENDING(receiver);
+        fixture_advance_ms(&w.f, 1);
+        CHECK_RESULT(receiver, 0);
+        CHECK_INT(cel_delivery_settle(w.taken, CEL_SETTLE_ACK), 0);
+        act(&w, stop);
+        world_fini(&w);
+}
+
+TEST(consumers_of_one_queue_take_strict_turns)
+{
+        cel_consumer *consumers[2];
+        world w;
+
+        world_init(&w);
+        for (int i = 0; i < 2; i++) {
+                act(&w, consume);
+                consumers[i] = w.consumer;
+        }
+        for (int i = 0; i < 20; i++) {
+                w.consumer = consumers[i % 2];
+                act(&w, publish);
+                act(&w, receive);
+                CHECK_INT(cel_delivery_settle(w.taken, CEL_SETTLE_ACK), 0);
+        }
+        for (int i = 0; i < 2; i++) {
+                w.consumer = consumers[i];
+                act(&w, stop);
+        }
+        world_fini(&w);
+}
+
+TEST(what_is_not_durable_cannot_be_declared_durable_but_can_be_consumed)
+{
+        world w;
+
+        world_init(&w);
+        w.queue = (cel_queue){.exchange = "e"};
+        act(&w, declare);
+        w.queue.durable = true;
+        CHECK_RESULT(fixture_spawn(&w.f, "exchange", declare, &w), CEL_ECONFLICT);
+        w.queue = (cel_queue){.name = "q", .durable = true};
+        CHECK_RESULT(fixture_spawn(&w.f, "queue", declare, &w), CEL_ECONFLICT);
+        act(&w, consume);
+        act(&w, stop);
+        world_fini(&w);
+}
+
+TEST(a_full_queue_keeps_no_message_from_other_queues)
+{
+        cel_auto(cel_headers) *arguments = NULL;
+        world w;
+
+        world_init(&w);
+        w.queue = (cel_queue){.name = "q", .exchange = "e", .binding_key = "#"};
+        act(&w, declare);
+        CHECK_INT(cel_headers_new(&arguments), 0);
+        CHECK_INT(cel_headers_set_int(arguments, "x-max-length", 0), 0);
+        CHECK_INT(cel_headers_set_str(arguments, "x-overflow", "reject-publish"), 0);
+        w.queue = (cel_queue){.name = "full", .exchange = "e", .binding_key = "#", .arguments = arguments};
+        act(&w, declare);
+        w.message.exchange = "e";
+        CHECK_RESULT(fixture_spawn(&w.f, "publisher", publish, &w), CEL_ENACK);
+        check_waiting(&w, "q", 1);
+        check_waiting(&w, "full", 0);
+        world_fini(&w);
+}
+
+/* Sanitizers need larger stacks, and that of threads lets no child of a fork start one. */
+#if !defined(CEL__ASAN) && !defined(CEL__TSAN)
+
+/* Use a bus that has no queue yet from its beginning to its end. */
+static int use_new_bus(cel_ctx *ctx, void *arg)
+{
+        static const cel_task_fn steps[] = {consume, publish_many, receive_many, stop};
+        world *w = arg;
+        int r = open_transport(ctx, w);
+
+        w->queue = (cel_queue){.name = "q", .auto_delete = true};
+        w->message = (cel_message){.routing_key = "q"};
+        if (r >= 0 && inspect(ctx, w) != CEL_ENOTFOUND)
+                r = CEL_ECONFLICT;
+        for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]) && r >= 0; i++)
+                r = steps[i](ctx, w);
+        cel_transport_free(w->transport);
+        return r;
+}
+
+static int run_on_new_bus(size_t stack_bytes)
+{
+        cel_auto(cel_runtime) *runtime = NULL;
+        int r = cel_runtime_new(
+                &(cel_runtime_options){.stack_bytes = stack_bytes, .watchdog_ms = CEL_WATCHDOG_OFF},
+                &runtime);
+
+        return r < 0 ? r : cel_runtime_run(runtime, "user", use_new_bus, &(world){0});
+}
+
+TEST(the_smallest_stack_is_enough_for_sqlite)
+{
+        CHECK_INT(run_on_new_bus(16384), 0);
+}
+
+TEST(the_child_of_a_fork_has_buses_of_its_own)
+{
+        int status;
+        world w;
+
+        world_init(&w);
+        cel__loop_leave(cel__runtime_loop(w.f.runtime));
+        pid_t child = fork();
+        if (child == 0) /* without an exit of its own: what it has inherited would count as a leak */
+                _exit(execl(run_on_new_bus(0) == 0 ? "/bin/true" : "/bin/false", "child", NULL));
+        cel__loop_adopt(cel__runtime_loop(w.f.runtime));
+        CHECK_INT(waitpid(child, &status, 0), child);
+        CHECK_INT(status, 0);
+        check_waiting(&w, "q", 0);
+        world_fini(&w);
+}
+
+#endif
 
 TEST(a_thread_may_publish)
 {
