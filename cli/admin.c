@@ -12,25 +12,6 @@
 
 enum { ANSWER_MS_MAX = 5000, ANSWER_BYTES_MAX = 64 * 1024 * 1024 };
 
-static int connect_to(cel_ctx *ctx, const char *where, cel_stream **ret_stream)
-{
-        bridge_admin_address address = {0};
-
-        bridge_admin_address_read(where, &address); /* who gave it has looked whether it is one */
-        return address.path ? cel_unix_connect(ctx, address.path, ret_stream)
-                            : cel_tcp_connect(ctx, address.host, address.port, ret_stream);
-}
-
-static int read_all(cel_ctx *ctx, cel_stream *stream, bridge_text *text)
-{
-        char bytes[4096];
-        int n;
-
-        while ((n = cel_stream_read(ctx, stream, bytes, sizeof(bytes))) > 0)
-                bridge_text_put(text, bytes, (size_t)n);
-        return n < 0 ? n : text->error;
-}
-
 /* Behind an empty line; only 200 will do. 400 says what is wrong with the query. */
 static int read_answer(cel_ctx *ctx, const char *address, const bridge_text *text, json_t **ret_json)
 {
@@ -48,18 +29,22 @@ static int read_answer(cel_ctx *ctx, const char *address, const bridge_text *tex
 int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **ret_json)
 {
         cel_auto(cel_stream) *stream = NULL;
+        bridge_admin_address where = {0};
+        char bytes[4096];
         bridge_text text = {.bytes_max = ANSWER_BYTES_MAX}, request = {.bytes_max = ANSWER_BYTES_MAX};
         CEL_WITHIN_MS(ctx, ANSWER_MS_MAX);
 
-        int r = connect_to(ctx, address, &stream);
+        bridge_admin_address_read(address, &where); /* who gave it has looked whether it is one */
+        int r = where.path ? cel_unix_connect(ctx, where.path, &stream)
+                           : cel_tcp_connect(ctx, where.host, where.port, &stream);
         if (r < 0)
                 return cel_fail(ctx, r, "no bridge answers at %s: %s", address, cel_ctx_error_text(ctx, r));
         bridge_text_printf(&request, "GET %s HTTP/1.0\r\n\r\n", path);
         r = request.error < 0 ? request.error : cel_stream_write_all(ctx, stream, request.bytes, request.n);
+        while (r >= 0 && (r = cel_stream_read(ctx, stream, bytes, sizeof(bytes))) > 0)
+                bridge_text_put(&text, bytes, (size_t)r);
         if (r >= 0)
-                r = read_all(ctx, stream, &text);
-        if (r >= 0)
-                r = read_answer(ctx, address, &text, ret_json);
+                r = text.error < 0 ? text.error : read_answer(ctx, address, &text, ret_json);
         bridge_text_fini(&text);
         bridge_text_fini(&request);
         return r;

@@ -280,23 +280,18 @@ int cli_refuse_verb(const cli_verb *verb, const char *name)
         return cli_refuse(verb, "there is no verb %s", quote(NULL, name).text);
 }
 
-/* What a verb does that has others, and none of them was asked for. */
-static int choose_verb(const cli_verb *verb, int argc, char **argv)
-{
-        if (argc < 2) {
-                cli_print_help(stderr, verb);
-                return CLI_USAGE;
-        }
-        if (*argv[1] == '-')
-                return cli_read_arguments(verb, argc, argv, NULL); /* --help, or wrong */
-        return cli_refuse_verb(verb, argv[1]);
-}
-
 int cli_run_verb(const cli_verb *verb, int argc, char **argv)
 {
         const cli_verb *next = argc > 1 ? cli_find_verb(verb, argv[1]) : NULL;
 
         if (next)
                 return cli_run_verb(next, argc - 1, argv + 1);
-        return verb->run ? verb->run(verb, argc, argv) : choose_verb(verb, argc, argv);
+        if (argc > 1 && *argv[1] != '-' && verb->verbs && !verb->arguments)
+                return cli_refuse_verb(verb, argv[1]);
+        if (verb->run)
+                return verb->run(verb, argc, argv);
+        if (argc > 1)
+                return cli_read_arguments(verb, argc, argv, NULL); /* --help, or wrong */
+        cli_print_help(stderr, verb);
+        return CLI_USAGE;
 }

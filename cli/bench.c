@@ -5,7 +5,6 @@
 #include "cli/load.h"
 
 #include <celadon/celadon.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* --- Calls ------------------------------------------------------------------------------------ */
@@ -65,50 +64,36 @@ static const char *const executors[] = {[CEL_EXECUTOR_GREEN] = "green",
                                         [CEL_EXECUTOR_INLINE] = "inline",
                                         NULL};
 
-static cel_executor_kind find_kind(const char *name)
-{
-        int kind = 0;
-
-        while (strcmp(executors[kind], name) != 0)
-                kind++;
-        return (cel_executor_kind)kind;
-}
-
 /* A blocking executor needs somebody who runs its jobs. */
 static int run_jobs(cel_ctx *ctx, void *executor)
 {
         return cel_executor_run(ctx, executor);
 }
 
-static int bench_beside_jobs(cel_ctx *ctx, job *j, cel_executor *executor)
-{
-        cel_scope *scope;
-        int r = cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope);
-
-        if (r < 0)
-                return r;
-        r = cel_spawn(ctx, scope, "jobs", run_jobs, executor, NULL);
-        if (r >= 0)
-                r = bench(ctx, j, executor);
-        cel_executor_cancel(executor);
-        cel_scope_close(ctx, scope);
-        return r;
-}
-
-static int run(cel_ctx *ctx, void *arg)
+static int bench_with_executor(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
-        const cel_executor_options options = {.kind = find_kind(j->executor),
-                                              .waiting_max = (unsigned)j->load.concurrency};
+        cel_executor_options options = {.waiting_max = (unsigned)j->load.concurrency};
         cel_executor *executor;
+        cel_scope *scope = NULL;
 
+        while (strcmp(executors[options.kind], j->executor) != 0)
+                options.kind++;
         if (options.kind == CEL_EXECUTOR_GREEN) /* the server's own way */
                 return bench(ctx, j, NULL);
         int r = cel_executor_open(ctx, &options, &executor);
         if (r < 0)
                 return r;
-        r = options.kind == CEL_EXECUTOR_BLOCKING ? bench_beside_jobs(ctx, j, executor)
-                                                  : bench(ctx, j, executor);
+        if (options.kind == CEL_EXECUTOR_BLOCKING)
+                r = cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope);
+        if (scope)
+                r = cel_spawn(ctx, scope, "jobs", run_jobs, executor, NULL);
+        if (r >= 0)
+                r = bench(ctx, j, executor);
+        if (scope) {
+                cel_executor_cancel(executor);
+                cel_scope_close(ctx, scope);
+        }
         cel_executor_close(ctx, executor);
         return r;
 }
@@ -122,7 +107,7 @@ static const cli_value rpc_flags[] = {
 
 static int bench_rpc(const cli_verb *verb, int argc, char **argv)
 {
-        job j = {.load = {.unit = "calls", .run = run, .once = call_echo, .arg = &j}};
+        job j = {.load = {.unit = "calls", .run = bench_with_executor, .once = call_echo, .arg = &j}};
 
         return cli_load_main(verb, argc, argv, &j.load);
 }

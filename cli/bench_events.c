@@ -91,10 +91,13 @@ static int notify(cel_ctx *ctx, void *arg)
         return r < 0 ? r : closed;
 }
 
-static int bench_notify(const cli_verb *verb, int argc, char **argv)
-{
-        sending events = {.load = {.unit = "events", .run = notify, .once = send_one, .arg = &events}};
+static int send_over_bridge(cel_ctx *ctx, void *arg);
 
+static int bench_events(const cli_verb *verb, int argc, char **argv)
+{
+        sending events = {.load = {.unit = "events", .once = send_one, .arg = &events}};
+
+        events.load.run = verb == &cli_bench_notify ? notify : send_over_bridge;
         return cli_load_main(verb, argc, argv, &events.load);
 }
 
@@ -108,7 +111,7 @@ const cli_verb cli_bench_notify = {
         .examples =
                 (const cli_example[]){
                         {"keep the result", "celadon bench notify --seconds 1 --output notify.json"}, {0}},
-        .run = bench_notify,
+        .run = bench_events,
 };
 
 /* --- Over a bridge ---------------------------------------------------------------------------- */
@@ -222,8 +225,8 @@ static int run_bridge(cel_ctx *ctx, bench *b)
         int r = make_config(b, &options.config);
 
         if (r >= 0) {
-                options.config->park.ladder.n =
-                        0; /* nothing waits for long here: declare no queues for that */
+                /* Nothing waits for long here: declare no queues for that. */
+                options.config->park.ladder.n = 0;
                 r = listen_to_dead_letters(ctx, b);
         }
         if (r >= 0)
@@ -253,14 +256,6 @@ static int send_over_bridge(cel_ctx *ctx, void *arg)
         return r >= 0 && b.result < 0 ? cel_fail(ctx, b.result, "%s", b.why) : r;
 }
 
-static int bench_bridge(const cli_verb *verb, int argc, char **argv)
-{
-        sending events = {
-                .load = {.unit = "events", .run = send_over_bridge, .once = send_one, .arg = &events}};
-
-        return cli_load_main(verb, argc, argv, &events.load);
-}
-
 const cli_verb cli_bench_bridge = {
         .name = "bench bridge",
         .summary = "send events over a bridge to an API",
@@ -272,5 +267,5 @@ const cli_verb cli_bench_bridge = {
         .examples = (const cli_example[]){{"without a broker: what the bridge takes by itself",
                                            "celadon bench bridge --url memory://bench --seconds 1"},
                                           {0}},
-        .run = bench_bridge,
+        .run = bench_events,
 };

@@ -8,7 +8,6 @@
 #include <celadon/runtime.h>
 
 #include <inttypes.h>
-#include <string.h>
 #include <unistd.h>
 
 typedef struct job {
@@ -17,7 +16,7 @@ typedef struct job {
 } job;
 
 /* bridge_run() has said what was wrong; cel_main() need not say it again. */
-static int run(cel_ctx *ctx, void *arg)
+static int serve_until_stopped(cel_ctx *ctx, void *arg)
 {
         return bridge_run(ctx, arg) < 0 ? EXIT_FAILURE : EXIT_SUCCESS;
 }
@@ -68,7 +67,7 @@ static int run_bridge(const cli_verb *verb, int argc, char **argv)
                 j.options.on_drain = show_drain;
                 cel_log_set_sink(write_over, NULL);
         }
-        return cel_main(run, &j.options); /* which ends well when it is interrupted */
+        return cel_main(serve_until_stopped, &j.options); /* which ends well when it is interrupted */
 }
 
 const cli_verb cli_bridge = {

@@ -28,7 +28,7 @@ typedef struct job {
 static int list(cel_ctx *ctx, job *j)
 {
         cel_auto_free cel_bus_queue *queues = NULL;
-        cli_table table = {.columns = 4};
+        cli_table table = {0};
         size_t n;
         int r = cel_bus_list(ctx, j->url, &queues, &n);
 
@@ -41,10 +41,7 @@ static int list(cel_ctx *ctx, job *j)
                                                  (json_int_t)queues[i].consumers));
         if (j->json)
                 return 0;
-        cli_table_add(&table, "QUEUE");
-        cli_table_add(&table, ">READY");
-        cli_table_add(&table, ">UNSETTLED");
-        cli_table_add(&table, ">CONSUMERS");
+        cli_table_add_heads(&table, "QUEUE >READY >UNSETTLED >CONSUMERS");
         for (size_t i = 0; i < n; i++) {
                 cli_table_add(&table, "%s", queues[i].name);
                 cli_table_add(&table, "%" PRIu64, queues[i].ready);
@@ -55,24 +52,19 @@ static int list(cel_ctx *ctx, job *j)
         return 0;
 }
 
-/* The beginning of a body, on one line. */
-typedef struct beginning {
-        char text[BEGINNING_BYTES + 4];
-} beginning;
-
-static beginning begin_of(const cel_message *message)
+/* Add the beginning of a body, on one line. */
+static void add_beginning(cli_table *table, const cel_message *message)
 {
-        beginning b = {""};
+        char text[BEGINNING_BYTES] = "";
         const char *body = message->body;
         size_t n = message->body_bytes < BEGINNING_BYTES ? message->body_bytes : BEGINNING_BYTES;
 
         for (size_t i = 0; i < n; i++)
-                b.text[i] = (unsigned char)body[i] < ' ' || body[i] == 0x7f ? ' ' : body[i];
+                text[i] = (unsigned char)body[i] < ' ' || body[i] == 0x7f ? ' ' : body[i];
         while (n > 0 && n < message->body_bytes &&
                (body[n] & 0xc0) == 0x80) /* in the middle of a character */
                 n--;
-        strcpy(b.text + n, n < message->body_bytes ? "…" : "");
-        return b;
+        cli_table_add(table, "%.*s%s", (int)n, text, n < message->body_bytes ? "…" : "");
 }
 
 /* With an `id` it is only looked at, and no token of its caller is shown. Without one it is off its queue, so all of it is there. */
@@ -95,12 +87,9 @@ static int print_json(const cel_message *message, uint64_t id)
 
 static void print_messages(const cel_bus_message *messages, size_t n)
 {
-        cli_table table = {.columns = 4};
+        cli_table table = {0};
 
-        cli_table_add(&table, ">ID");
-        cli_table_add(&table, "STATE");
-        cli_table_add(&table, ">BYTES");
-        cli_table_add(&table, "BODY");
+        cli_table_add_heads(&table, ">ID STATE >BYTES BODY");
         for (size_t i = 0; i < n; i++) {
                 cel_auto_free char *shown = NULL;
                 cel_message message = messages[i].message;
@@ -110,7 +99,7 @@ static void print_messages(const cel_bus_message *messages, size_t n)
                 cli_table_add(&table, "%" PRIu64, messages[i].id);
                 cli_table_add(&table, "%s", messages[i].is_unsettled ? "unsettled" : "ready");
                 cli_table_add(&table, "%zu", messages[i].message.body_bytes);
-                cli_table_add(&table, "%s", begin_of(&message).text);
+                add_beginning(&table, &message);
         }
         cli_table_print(&table, stdout);
 }
@@ -196,20 +185,13 @@ static void print_body(const cel_message *message)
                 putchar('\n');
 }
 
-/* However long all of them take together, each may take its time to come. */
-static int receive(cel_ctx *ctx, const job *j, cel_consumer *consumer, cel_delivery **ret_delivery)
-{
-        CEL_WITHIN_MS(ctx, j->timeout_ms);
-
-        return cel_consumer_receive(ctx, consumer, ret_delivery);
-}
-
 /* Each is printed before it is settled. */
-static int take(cel_ctx *ctx, job *j, cel_consumer *consumer)
+static int take_messages(cel_ctx *ctx, job *j, cel_consumer *consumer)
 {
         for (long i = 0; i < j->count; i++) {
                 cel_delivery *delivery;
-                int r = receive(ctx, j, consumer, &delivery);
+                CEL_WITHIN_MS(ctx, j->timeout_ms); /* however long all of them take together */
+                int r = cel_consumer_receive(ctx, consumer, &delivery);
 
                 if (r == CEL_ETIMEDOUT && i > 0)
                         return 0;
@@ -256,7 +238,7 @@ static int get(cel_ctx *ctx, job *j)
                                       &consumer);
         if (r < 0)
                 return r;
-        r = take(ctx, j, consumer);
+        r = take_messages(ctx, j, consumer);
         int closed = cel_consumer_close(ctx, consumer);
         return r < 0 ? r : closed;
 }
@@ -284,7 +266,7 @@ static int delete_queue(cel_ctx *ctx, job *j)
         return r;
 }
 
-static int check(cel_ctx *ctx, job *j)
+static int check_file(cel_ctx *ctx, job *j)
 {
         int r = cel_bus_check(ctx, j->url);
 
@@ -310,10 +292,6 @@ static int vacuum(cel_ctx *ctx, job *j)
 
 static int run_verb(const cli_verb *verb, int argc, char **argv);
 
-#define ARGUMENT_QUEUE                                                              \
-        {                                                                           \
-                "QUEUE", CLI_TEXT(job, queue), .required = true, .help = "its name" \
-        }
 #define ENDS                                                                     \
         {                                                                        \
                 .remote = "there is no such bus or queue", .timeout = CLI_USUAL, \
@@ -321,7 +299,8 @@ static int run_verb(const cli_verb *verb, int argc, char **argv);
         }
 
 static const cli_value flags[] = {{CLI_FLAG_URL(job, url)}, {CLI_FLAG_JSON(job, json)}, {0}};
-static const cli_value queue_argument[] = {ARGUMENT_QUEUE, {0}};
+static const cli_value queue_argument[] = {
+        {"QUEUE", CLI_TEXT(job, queue), .required = true, .help = "its name"}, {0}};
 
 static const cli_verb bus_ls = {
         .name = "bus ls",
@@ -457,8 +436,8 @@ const cli_verb cli_bus = {
 static const struct {
         const cli_verb *verb;
         int (*act)(cel_ctx *ctx, job *j);
-} acts[] = {{&bus_check, check},     {&bus_delete, delete_queue}, {&bus_get, get},   {&bus_ls, list},
-            {&bus_publish, publish}, {&bus_purge, purge},         {&bus_show, show}, {&bus_vacuum, vacuum}};
+} acts[] = {{&bus_check, check_file}, {&bus_delete, delete_queue}, {&bus_get, get},   {&bus_ls, list},
+            {&bus_publish, publish},  {&bus_purge, purge},         {&bus_show, show}, {&bus_vacuum, vacuum}};
 
 static int act(cel_ctx *ctx, void *arg)
 {
@@ -486,8 +465,7 @@ static int run_verb(const cli_verb *verb, int argc, char **argv)
                                   "list_queues` lists its queues, `celadon doctor` judges them");
         if (j.body_path && !cli_read_file(verb, j.body_path, BODY_BYTES_MAX, &j.body, &j.body_bytes))
                 return CLI_USAGE;
-        cel_log_set_level(CEL_LOG_ERROR);
-        status = cli_main(NULL, act, &j);
+        status = cli_main(CLI_STACK_USUAL, act, &j);
         free(j.body);
         return status;
 }

@@ -21,12 +21,20 @@ extern const char cli_context_takes[];
 
 /* --- Running ---------------------------------------------------------------------------------- */
 
-/* As cel_main_with(), so that `fn` returns the exit status; but the program ends by SIGINT if that stopped it, as shells expect. `options` may
- * be NULL. */
-int cli_main(const cel_runtime_options *options, cel_task_fn fn, void *arg);
+/* Stacks of tasks: the usual size, and one for JSON that nests deeply. */
+enum { CLI_STACK_USUAL = 0, CLI_STACK_LARGE = 2 * 1024 * 1024 };
+
+/* As cel_main(), so that `fn` returns the exit status; but the program ends by SIGINT if that stopped it, as shells expect. Only errors are
+ * logged, because verbs say themselves what matters. */
+int cli_main(size_t stack_bytes, cel_task_fn fn, void *arg);
 
 /* Wait until the program is asked to stop, `enough` is complete, or nobody reads standard output any more. */
 void cli_wait_for_end(cel_ctx *ctx, cel_future *enough);
+
+/* Run `fn` in `n` tasks at once.
+ * Waits:  until all have ended. The first that fails cancels the others.
+ * Errors: what that one returns; as cel_spawn(). */
+int cli_run_tasks(cel_ctx *ctx, const char *name, size_t n, cel_task_fn fn, void *arg);
 
 /* Wait for the bus, and tell why that takes long.
  * Waits:  until it is connected, the deadline, or for 10 s if there is none.
@@ -41,6 +49,9 @@ int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **
 
 /* The bus, if nobody has said which. */
 extern const char *cli_default_bus;
+
+/* Say one line on standard error, behind the verb's name. */
+void cli_say(const cli_verb *verb, const char *format, ...) CEL_PRINTF(2, 3);
 
 /* Say on standard error what a call has failed with; nothing, if somebody wanted it to end. */
 void cli_say_error(const cel_ctx *ctx, const cli_verb *verb, int r);
@@ -88,7 +99,7 @@ void cli_put_json(FILE *out, const json_t *json, size_t flags);
 /* Print an object on one line. Takes `json`. */
 void cli_print_json(FILE *out, json_t *json);
 
-/* A table: its heads first, then row by row. A head that begins with ">" is one of numbers. */
+/* A table: its heads first, then row by row. */
 enum { CLI_COLUMNS_MAX = 16 };
 typedef struct cli_table {
         size_t columns;
@@ -96,6 +107,8 @@ typedef struct cli_table {
         size_t n, size;
 } cli_table;
 
+/* Add a column for each word of `heads`. A head that begins with ">" is one of numbers. */
+void cli_table_add_heads(cli_table *table, const char *heads);
 void cli_table_add(cli_table *table, const char *format, ...) CEL_PRINTF(2, 3);
 
 /* Print the table, and free what is in it. */

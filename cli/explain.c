@@ -7,9 +7,7 @@
 #include "bridge/inspect/sample.h"
 #include "bridge/yaml/schema.h"
 
-#include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 typedef struct job {
         const char *config_path, *message_path;
@@ -17,7 +15,6 @@ typedef struct job {
         const char *request;
         cli_list headers;
         long status;
-        bool json;
 } job;
 
 static const cli_value arguments[] = {
@@ -35,11 +32,11 @@ static const cli_value flags[] = {
         {"request", 0, "LINE", CLI_TEXT(job, request),
          .help = "explain a request of HTTP, such as \"POST /orders/eu\", with MESSAGE.json for its body"},
         {"header", 0, "HEADER", CLI_LIST(job, headers), .help = "and this header, such as \"X-Tenant: a\""},
-        {CLI_FLAG_JSON(job, json)},
+        {CLI_FLAG_JSON(job, question.as_json)},
         {0},
 };
 
-static const char *check(const void *arg)
+static const char *check_explain_flags(const void *arg)
 {
         const job *j = arg;
 
@@ -54,20 +51,17 @@ static const char *check(const void *arg)
         return j->question.retry_after && !j->status ? "--retry-after goes with --status" : NULL;
 }
 
-static void print_json(const bridge_explanation *told, void *unused)
+static void print_explanation(const bridge_explanation *told, void *as_json)
 {
-        (void)unused;
-        cli_print_json(stdout, json_pack("{s:s, s:b, s:O*, s:s}", "route", told->route, "sent", told->is_sent,
+        if (*(const bool *)as_json)
+                cli_print_json(stdout,
+                               json_pack("{s:s, s:b, s:O*, s:s}", "route", told->route, "sent", told->is_sent,
                                          "request", told->request, "text", told->text));
+        else
+                fputs(told->text, stdout);
 }
 
-static void print_text(const bridge_explanation *told, void *unused)
-{
-        (void)unused;
-        fputs(told->text, stdout);
-}
-
-static int explain(const job *j, const bridge_config *config, const char *text, size_t n)
+static int explain_message(job *j, const bridge_config *config, const char *text, size_t n)
 {
         char why[BRIDGE_SAMPLE_WHY_BYTES];
         cel_auto_free char *shown = NULL;
@@ -75,18 +69,18 @@ static int explain(const job *j, const bridge_config *config, const char *text, 
         int r = bridge_sample_init(&sample, text, n, why);
 
         if (r == CEL_EINVAL) {
-                fprintf(stderr, "celadon bridge explain: %s: %s\n", j->message_path, why);
+                cli_say(&cli_bridge_explain, "%s: %s", j->message_path, why);
                 return CLI_USAGE;
         }
         if (r >= 0) {
                 r = bridge_sample_hide_tokens(&sample.message, &shown);
                 if (r >= 0)
-                        r = bridge_explain(config, &sample.message, &j->question,
-                                           j->json ? print_json : print_text, NULL);
+                        r = bridge_explain(config, &sample.message, &j->question, print_explanation,
+                                           &j->question.as_json);
                 bridge_sample_fini(&sample);
         }
         if (r < 0)
-                fprintf(stderr, "celadon bridge explain: %s\n", cel_error_text(r));
+                cli_say(&cli_bridge_explain, "%s", cel_error_text(r));
         return r > 0 ? EXIT_SUCCESS : CLI_REMOTE;
 }
 
@@ -100,10 +94,10 @@ static int explain_request(const job *j, const bridge_config *config, const char
                 &json);
 
         if (r < 0) {
-                fprintf(stderr, "celadon bridge explain: %s\n", cel_error_text(r));
+                cli_say(&cli_bridge_explain, "%s", cel_error_text(r));
                 return EXIT_FAILURE;
         }
-        if (j->json) {
+        if (j->question.as_json) {
                 cli_print_json(stdout, json);
         } else {
                 cli_put_json(stdout, json, JSON_INDENT(2));
@@ -112,7 +106,7 @@ static int explain_request(const job *j, const bridge_config *config, const char
         return r > 0 ? EXIT_SUCCESS : CLI_REMOTE;
 }
 
-static int run(const cli_verb *verb, int argc, char **argv)
+static int explain(const cli_verb *verb, int argc, char **argv)
 {
         cel_auto(bridge_config) *config = NULL;
         cel_auto_free char *text = NULL;
@@ -123,7 +117,6 @@ static int run(const cli_verb *verb, int argc, char **argv)
         if (status >= 0)
                 return status;
         j.question.status = (int)j.status;
-        j.question.as_json = j.json;
         /* Once to see whether it is right, and once for what is printed. */
         for (int i = 0; i < 2; i++) {
                 config = bridge_config_free(config);
@@ -137,7 +130,7 @@ static int run(const cli_verb *verb, int argc, char **argv)
                 return CLI_USAGE;
         if (j.request)
                 return explain_request(&j, config, text ? text : "", n);
-        return explain(&j, config, text, n);
+        return explain_message(&j, config, text, n);
 }
 
 const cli_verb cli_bridge_explain = {
@@ -155,6 +148,6 @@ const cli_verb cli_bridge_explain = {
                         {"the API is down for maintenance",
                          "celadon bridge explain bridge.yaml event.json --status 503 --retry-after 120"},
                         {0}},
-        .check = check,
-        .run = run,
+        .check = check_explain_flags,
+        .run = explain,
 };

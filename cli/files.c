@@ -8,7 +8,6 @@
 #include "bridge/yaml/schema.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -28,10 +27,7 @@ bool cli_has_route(const cli_verb *verb, const char *path, const bridge_config *
         for (size_t i = 0; name && i < config->entries_n; i++)
                 is_entry |= strcmp(config->entries[i].name, name) == 0;
         if (is_entry)
-                fprintf(stderr,
-                        "celadon %s: this is about events from queues, and the route has requests from "
-                        "HTTP\n",
-                        verb->name);
+                cli_say(verb, "this is about events from queues, and the route has requests from HTTP");
         if (!name || is_entry)
                 return !is_entry;
         for (size_t i = 0; i < config->routes_n; i++) {
@@ -40,8 +36,8 @@ bool cli_has_route(const cli_verb *verb, const char *path, const bridge_config *
                         return true;
         }
         meant = bridge_suggest(name, names, config->routes_n);
-        fprintf(stderr, "celadon %s: %s has no route \"%s\"%s%s%s\n", verb->name, path, name,
-                meant ? ", did you mean \"" : "", meant ? meant : "", meant ? "\"?" : "");
+        cli_say(verb, "%s has no route \"%s\"%s%s%s", path, name, meant ? ", did you mean \"" : "",
+                meant ? meant : "", meant ? "\"?" : "");
         return false;
 }
 
@@ -52,7 +48,7 @@ bool cli_read_file(const cli_verb *verb, const char *path, size_t bytes_max, cha
         if (text)
                 *ret_text = text;
         else
-                fprintf(stderr, "celadon %s: %s: %s\n", verb->name, path, strerror(errno));
+                cli_say(verb, "%s: %s", path, strerror(errno));
         return text;
 }
 

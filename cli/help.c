@@ -6,6 +6,7 @@
 #include <string.h>
 
 enum { WIDTH_MAX = 80, VALUE_COLUMN = 26, VERB_COLUMN = 14, STATUS_COLUMN = 7 };
+enum { LEFT_BYTES = 64, STATUS_BYTES = 8 };
 #define ALWAYS SIZE_MAX
 
 static const struct {
@@ -23,23 +24,19 @@ static const struct {
         {CLI_INTERRUPTED, "interrupted by ^C, as shells show it", offsetof(cli_ends, interrupted)},
 };
 
-bool cli_next_end(const cli_verb *verb, unsigned *place, char status[CLI_STATUS_BYTES],
-                  const char **ret_means)
-{
-        while (*place < sizeof(ends) / sizeof(ends[0])) {
-                unsigned i = (*place)++;
-                const char *means =
-                        ends[i].offset == ALWAYS
-                                ? ""
-                                : *(const char *const *)((const char *)&verb->ends + ends[i].offset);
+enum { ENDS_N = sizeof(ends) / sizeof(ends[0]) };
 
-                if (!means && ends[i].status != 0)
-                        continue;
-                snprintf(status, CLI_STATUS_BYTES, "%d", ends[i].status);
-                *ret_means = means && *means ? means : ends[i].usual;
-                return true;
-        }
-        return false;
+/* What row `i` of `ends` means for this verb; NULL: it has no such exit status. */
+static const char *describe_end(const cli_verb *verb, size_t i, char status[STATUS_BYTES])
+{
+        const char *means = ends[i].offset == ALWAYS
+                                    ? ""
+                                    : *(const char *const *)((const char *)&verb->ends + ends[i].offset);
+
+        snprintf(status, STATUS_BYTES, "%d", ends[i].status);
+        if (!means && ends[i].status != 0)
+                return NULL;
+        return means && *means ? means : ends[i].usual;
 }
 
 /* --- Layout ----------------------------------------------------------------------------------- */
@@ -90,24 +87,26 @@ static void print_row(FILE *out, int indent, const char *left, const char *right
 
 /* --- Values ----------------------------------------------------------------------------------- */
 
-void cli_describe(const cli_value *value, char left[CLI_LEFT_BYTES], char right[CLI_RIGHT_BYTES])
+/* A value as texts for two columns: "-u, --url URL", and what that is. An argument's name is all there is to its left one. */
+static void describe_value(const cli_value *value, char left[LEFT_BYTES], char right[CLI_SENTENCES_BYTES])
 {
         char letter[8] = "    ";
         const char *choice;
-        int n = snprintf(right, CLI_RIGHT_BYTES, "%s", value->help);
+        int n = snprintf(right, CLI_SENTENCES_BYTES, "%s", value->help);
 
         if (value->letter)
                 snprintf(letter, sizeof(letter), "-%c, ", value->letter);
-        snprintf(left, CLI_LEFT_BYTES, "%s--%s%s%s", letter, value->name, value->takes ? " " : "",
+        snprintf(left, LEFT_BYTES, "%s--%s%s%s", letter, value->name, value->takes ? " " : "",
                  value->takes ? value->takes : "");
-        for (unsigned i = 0; (choice = cli_choice(value, i)) && n < CLI_RIGHT_BYTES; i++)
-                n += snprintf(right + n, (size_t)(CLI_RIGHT_BYTES - n), "%s%s", i == 0 ? ": " : ", ", choice);
-        if (value->kind == CLI_KIND_NUMBER && n < CLI_RIGHT_BYTES)
-                n += snprintf(right + n, (size_t)(CLI_RIGHT_BYTES - n),
+        for (unsigned i = 0; (choice = cli_choice(value, i)) && n < CLI_SENTENCES_BYTES; i++)
+                n += snprintf(right + n, (size_t)(CLI_SENTENCES_BYTES - n), "%s%s", i == 0 ? ": " : ", ",
+                              choice);
+        if (value->kind == CLI_KIND_NUMBER && n < CLI_SENTENCES_BYTES)
+                n += snprintf(right + n, (size_t)(CLI_SENTENCES_BYTES - n),
                               value->max >= INT32_MAX ? "; %ld or more" : "; %ld to %ld", value->min,
                               value->max);
-        if (value->fallback && n < CLI_RIGHT_BYTES)
-                snprintf(right + n, (size_t)(CLI_RIGHT_BYTES - n), " (default: %s)", value->fallback);
+        if (value->fallback && n < CLI_SENTENCES_BYTES)
+                snprintf(right + n, (size_t)(CLI_SENTENCES_BYTES - n), " (default: %s)", value->fallback);
 }
 
 void cli_print_synopsis(FILE *out, const cli_verb *verb, const char *between)
@@ -133,46 +132,46 @@ void cli_print_synopsis(FILE *out, const cli_verb *verb, const char *between)
 
 /* --- All of it -------------------------------------------------------------------------------- */
 
-static void print_verbs(FILE *out, const cli_verb *verb)
+void cli_print_words(FILE *out, const cli_verb *verb, const cli_layout *layout)
 {
-        print_heading(out, "verbs");
-        for (const cli_verb *const *v = verb->verbs; *v; v++)
+        char left[LEFT_BYTES], right[CLI_SENTENCES_BYTES];
+
+        if (verb->verbs)
+                layout->heading(out, "verbs");
+        for (const cli_verb *const *v = verb->verbs; v && *v; v++)
                 if (!(*v)->hidden)
-                        print_row(out, VERB_COLUMN, cli_short_name(*v), (*v)->summary);
-}
-
-static void print_values(FILE *out, const cli_verb *verb)
-{
-        char left[CLI_LEFT_BYTES], right[CLI_RIGHT_BYTES];
-
+                        layout->row(out, VERB_COLUMN, cli_short_name(*v), (*v)->summary);
         if (verb->arguments)
-                print_heading(out, "arguments");
+                layout->heading(out, "arguments");
         for (const cli_value *a = verb->arguments; a && a->name; a++) {
-                cli_describe(a, left, right);
-                print_row(out, VALUE_COLUMN, a->name, right);
+                describe_value(a, left, right);
+                layout->row(out, VALUE_COLUMN, a->name, right);
         }
-        print_heading(out, "flags");
+        if (verb->flags)
+                layout->heading(out, "flags");
         for (const cli_value *flag = verb->flags; flag && flag->name; flag++) {
-                cli_describe(flag, left, right);
-                print_row(out, VALUE_COLUMN, left, right);
+                describe_value(flag, left, right);
+                layout->row(out, VALUE_COLUMN, left, right);
         }
-        print_row(out, VALUE_COLUMN, "-h, --help", "show this");
 }
 
-static void print_ends(FILE *out, const cli_verb *verb)
+void cli_print_ends(FILE *out, const cli_verb *verb, const cli_layout *layout)
 {
-        char status[CLI_STATUS_BYTES];
+        char status[STATUS_BYTES];
         const char *means;
-        unsigned place = 0;
 
-        print_heading(out, "exit status");
-        while (cli_next_end(verb, &place, status, &means))
-                print_row(out, STATUS_COLUMN, status, means);
+        if (!verb->run)
+                return;
+        layout->heading(out, "exit status");
+        for (size_t i = 0; i < ENDS_N; i++)
+                if ((means = describe_end(verb, i, status)))
+                        layout->row(out, STATUS_COLUMN, status, means);
 }
 
 void cli_print_help(FILE *out, const cli_verb *verb)
 {
-        char text[CLI_RIGHT_BYTES];
+        static const cli_layout layout = {print_heading, print_row};
+        char text[CLI_SENTENCES_BYTES];
 
         fprintf(out, "%susage:%s ", cli_style(out, CLI_BOLD), cli_style(out, CLI_PLAIN));
         cli_print_synopsis(out, verb, "\n       ");
@@ -183,15 +182,15 @@ void cli_print_help(FILE *out, const cli_verb *verb)
                 fputc('\n', out);
                 print_wrapped(out, text, 0, 0);
         }
-        if (verb->verbs)
-                print_verbs(out, verb);
-        print_values(out, verb);
+        cli_print_words(out, verb, &layout);
+        if (!verb->flags)
+                print_heading(out, "flags");
+        print_row(out, VALUE_COLUMN, "-h, --help", "show this");
         if (verb->examples)
                 print_heading(out, "examples");
         for (const cli_example *e = verb->examples; e && e->command; e++)
                 fprintf(out, "  # %s\n  %s\n", e->what, e->command);
-        if (verb->run)
-                print_ends(out, verb);
+        cli_print_ends(out, verb, &layout);
 }
 
 /* --- The same for programs -------------------------------------------------------------------- */
@@ -235,12 +234,12 @@ static json_t *values_to_json(const cli_value *values)
 static json_t *verb_to_json(const cli_verb *verb)
 {
         json_t *statuses = json_object(), *examples = json_array(), *verbs = json_array();
-        char status[CLI_STATUS_BYTES];
+        char status[STATUS_BYTES];
         const char *means;
-        unsigned place = 0;
 
-        while (cli_next_end(verb, &place, status, &means))
-                json_object_set_new(statuses, status, json_string(means));
+        for (size_t i = 0; i < ENDS_N; i++)
+                if ((means = describe_end(verb, i, status)))
+                        json_object_set_new(statuses, status, json_string(means));
         for (const cli_example *e = verb->examples; e && e->command; e++)
                 json_array_append_new(examples,
                                       json_pack("{s:s, s:s}", "what", e->what, "command", e->command));

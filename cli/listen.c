@@ -7,7 +7,6 @@
 #include "bridge/yaml/checks.h"
 
 #include <celadon/celadon.h>
-#include <limits.h>
 #include <stdint.h>
 #include <unistd.h>
 
@@ -33,25 +32,18 @@ static void print_json(const cel_notification *n, const json_t *part)
         bridge_text_fini(&text);
 }
 
-static void print_text(const cel_notification *n)
-{
-        printf("%s %s%s%s %s %s ", n->timestamp, cli_style(stdout, CLI_BOLD), n->event_type,
-               cli_style(stdout, CLI_PLAIN), n->priority, n->publisher_id);
-        print_json(n, n->payload);
-}
-
 /* In a task of its own; what is printed is settled. */
-static int print(cel_ctx *ctx, const cel_notification *notification, void *arg)
+static int print(cel_ctx *ctx, const cel_notification *n, void *arg)
 {
         job *j = arg;
 
         (void)ctx;
         if (cel_future_done(j->enough))
                 return CEL_REQUEUE;
-        if (j->json)
-                print_json(notification, notification->message);
-        else
-                print_text(notification);
+        if (!j->json)
+                printf("%s %s%s%s %s %s ", n->timestamp, cli_style(stdout, CLI_BOLD), n->event_type,
+                       cli_style(stdout, CLI_PLAIN), n->priority, n->publisher_id);
+        print_json(n, j->json ? n->message : n->payload);
         if (fflush(stdout) != 0) {
                 cel_future_complete(j->enough, 0, NULL);
                 return CEL_REQUEUE;
@@ -61,13 +53,14 @@ static int print(cel_ctx *ctx, const cel_notification *notification, void *arg)
         return CEL_HANDLED;
 }
 
-static int run(cel_ctx *ctx, void *arg)
+static int listen_until_enough(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
         cel_auto(cel_transport) *bus = NULL;
         cel_notification_listener *listener = NULL;
-        int r = cel_transport_open(ctx, j->url, &bus);
 
+        cel_log_set_level(CEL_LOG_WARN);
+        int r = cel_transport_open(ctx, j->url, &bus);
         if (r >= 0)
                 r = cel_transport_ready(ctx, bus);
         if (r >= 0)
@@ -104,7 +97,7 @@ static const cli_value flags[] = {
         {0},
 };
 
-static const char *check(const void *arg)
+static const char *check_listen_flags(const void *arg)
 {
         const job *j = arg;
 
@@ -119,7 +112,6 @@ static int listen_to(const cli_verb *verb, int argc, char **argv)
         if (status >= 0)
                 return status;
         j.json |= !isatty(STDOUT_FILENO);
-        cel_log_set_level(CEL_LOG_WARN);
         if (cel_future_new(&j.enough) < 0)
                 return CLI_TRANSPORT;
         j.options.pool_temporary = !j.keep;
@@ -128,7 +120,7 @@ static int listen_to(const cli_verb *verb, int argc, char **argv)
         j.endpoint = (cel_notification_endpoint){.filter = &j.filter, .on_notification = print, .arg = &j};
         j.options.endpoints = &j.endpoint;
         j.options.endpoints_n = 1;
-        status = cli_main(NULL, run, &j);
+        status = cli_main(CLI_STACK_USUAL, listen_until_enough, &j);
         cel_future_unref(j.enough);
         return status;
 }
@@ -148,6 +140,6 @@ const cli_verb cli_listen = {
                                           {"the same, as JSON",
                                            "celadon listen --exchange nova --pool me --count 1 --json"},
                                           {0}},
-        .check = check,
+        .check = check_listen_flags,
         .run = listen_to,
 };

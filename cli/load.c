@@ -15,12 +15,7 @@ enum { SAMPLES_MAX = 16000000 };
 
 #define NAME_PREFIX "celadon-bench-" /* and the number of the process */
 
-typedef struct worker {
-        cli_load *load;
-        unsigned place;
-} worker;
-
-static bool init(cli_load *load)
+static bool prepare_load(cli_load *load)
 {
         bool is_rabbit = strncmp(load->url, "rabbit", 6) == 0 || strncmp(load->url, "amqp", 4) == 0;
 
@@ -38,12 +33,6 @@ static bool init(cli_load *load)
         return true;
 }
 
-static void fini(cli_load *load)
-{
-        free(load->text);
-        free(load->samples);
-}
-
 static int64_t now_ns(clockid_t clock)
 {
         struct timespec now;
@@ -54,12 +43,12 @@ static int64_t now_ns(clockid_t clock)
 
 static int work(cel_ctx *ctx, void *arg)
 {
-        const worker *w = arg;
-        cli_load *load = w->load;
+        cli_load *load = arg;
+        unsigned place = load->places++;
 
         while (cel_ctx_now(ctx).ns < load->until.ns) {
                 int64_t begun = now_ns(CLOCK_MONOTONIC);
-                int r = load->once(ctx, load->arg, w->place);
+                int r = load->once(ctx, load->arg, place);
 
                 if (r < 0)
                         return r;
@@ -70,23 +59,11 @@ static int work(cel_ctx *ctx, void *arg)
         return 0;
 }
 
-static int work_for(cel_ctx *ctx, cli_load *load, worker *workers, int64_t ms)
+static int work_for(cel_ctx *ctx, cli_load *load, int64_t ms)
 {
-        cel_scope *scope;
-        int r = cel_scope_open(ctx, CEL_SCOPE_FAIL_FAST, &scope);
-
-        if (r < 0)
-                return r;
-        load->n = 0;
+        load->n = load->places = 0;
         load->until = cel_time_add_ms(cel_ctx_now(ctx), ms);
-        for (unsigned i = 0; i < load->concurrency && r >= 0; i++) {
-                workers[i] = (worker){.load = load, .place = i};
-                r = cel_spawn(ctx, scope, "load", work, &workers[i], NULL);
-        }
-        if (r < 0)
-                cel_scope_cancel(scope);
-        int closed = cel_scope_close(ctx, scope);
-        return r < 0 ? r : closed;
+        return cli_run_tasks(ctx, "load", (size_t)load->concurrency, work, load);
 }
 
 static uint64_t count_samples(void *load)
@@ -96,32 +73,19 @@ static uint64_t count_samples(void *load)
 
 int cli_load_run(cel_ctx *ctx, cli_load *load)
 {
-        worker *workers = calloc((size_t)load->concurrency, sizeof(*workers));
         cli_progress progress = {.unit = load->unit, .count = count_samples, .arg = load, .ms = load->ms};
+        int r = work_for(ctx, load, load->ms / 5 + 1);
 
-        if (!workers)
-                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        int r = work_for(ctx, load, workers, load->ms / 5 + 1);
-        if (r >= 0) {
-                cli_progress_begin(ctx, &progress);
-                load->wall_ns = -now_ns(CLOCK_MONOTONIC);
-                load->cpu_ns = -now_ns(CLOCK_PROCESS_CPUTIME_ID);
-                r = work_for(ctx, load, workers, load->ms);
-                load->wall_ns += now_ns(CLOCK_MONOTONIC);
-                load->cpu_ns += now_ns(CLOCK_PROCESS_CPUTIME_ID);
-                cli_progress_end(ctx, &progress);
-        }
-        free(workers);
+        if (r < 0)
+                return r;
+        cli_progress_begin(ctx, &progress);
+        load->wall_ns = -now_ns(CLOCK_MONOTONIC);
+        load->cpu_ns = -now_ns(CLOCK_PROCESS_CPUTIME_ID);
+        r = work_for(ctx, load, load->ms);
+        load->wall_ns += now_ns(CLOCK_MONOTONIC);
+        load->cpu_ns += now_ns(CLOCK_PROCESS_CPUTIME_ID);
+        cli_progress_end(ctx, &progress);
         return r;
-}
-
-static int open_both(cel_ctx *ctx, cli_load *load)
-{
-        int r = cel_transport_open(ctx, load->bus, &load->near);
-
-        if (r >= 0)
-                r = cel_transport_open(ctx, load->bus, &load->far);
-        return r < 0 ? r : cli_connect(ctx, load->near);
 }
 
 /* Has this queue been declared by this benchmark, or by one that has ended? */
@@ -134,7 +98,7 @@ static bool may_be_deleted(const cel_bus_queue *queue)
                (owner == getpid() || (kill(owner, 0) < 0 && errno == ESRCH));
 }
 
-/* Close them, and delete what a bus in a file would keep of this benchmark, and of earlier ones that were killed. */
+/* Close both transports, and delete what a bus in a file would keep of this benchmark, and of earlier ones that were killed. */
 static void close_both(cel_ctx *ctx, cli_load *load)
 {
         enum { CLOSE_MS = 5000 };
@@ -204,7 +168,7 @@ static double per_second(const cli_load *load)
         return (double)load->n * 1e9 / (double)load->wall_ns;
 }
 
-static json_t *to_json(const cli_load *load, const cli_verb *verb, const bars *b)
+static void write_json(FILE *out, const cli_load *load, const bars *b)
 {
         static const struct {
                 const char *key;
@@ -216,15 +180,16 @@ static json_t *to_json(const cli_load *load, const cli_verb *verb, const bars *b
                 json_array_append_new(
                         histogram, json_pack("{s:I, s:I, s:I}", "from_us", (json_int_t)bar_begin(i), "to_us",
                                              (json_int_t)bar_begin(i + 1), "n", (json_int_t)b->n[i]));
-        json_t *json = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:o}", "what", verb->name, "concurrency",
-                                 (json_int_t)load->concurrency, "size", (json_int_t)load->size, load->unit,
-                                 (json_int_t)load->n, "per_s", (json_int_t)per_second(load), "cpu_ns_each",
-                                 (json_int_t)(load->cpu_ns / (int64_t)load->n), "histogram", histogram);
+        json_t *json = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:o}", "what", load->verb->name,
+                                 "concurrency", (json_int_t)load->concurrency, "size", (json_int_t)load->size,
+                                 load->unit, (json_int_t)load->n, "per_s", (json_int_t)per_second(load),
+                                 "cpu_ns_each", (json_int_t)(load->cpu_ns / (int64_t)load->n), "histogram",
+                                 histogram);
         for (size_t i = 0; i < sizeof(percentiles) / sizeof(percentiles[0]); i++)
                 json_object_set_new(
                         json, percentiles[i].key,
                         json_integer((json_int_t)(percentile_ms(load, percentiles[i].part) * 1e3)));
-        return json;
+        cli_print_json(out, json);
 }
 
 static void print_text(const cli_load *load, const bars *b)
@@ -246,7 +211,7 @@ static void print_text(const cli_load *load, const bars *b)
 }
 
 /* The same bars as a picture. */
-static void draw(FILE *out, const cli_load *load, const cli_verb *verb, const bars *b)
+static void draw(FILE *out, const cli_load *load, const bars *b)
 {
         enum { WIDTH = 720, HEIGHT = 360, LEFT = 20, TOP = 50, BOTTOM = 40 };
         double step = (double)(WIDTH - 2 * LEFT) / (b->end - b->first), high = HEIGHT - TOP - BOTTOM;
@@ -257,7 +222,7 @@ static void draw(FILE *out, const cli_load *load, const cli_verb *verb, const ba
                 "<rect width=\"100%%\" height=\"100%%\" fill=\"white\"/>\n"
                 "<text x=\"%d\" y=\"28\" font-size=\"16\">celadon %s: %.0f %s/s, median %.3g ms, 99 %% "
                 "within %.3g ms</text>\n",
-                WIDTH, HEIGHT, LEFT, verb->name, per_second(load), load->unit, percentile_ms(load, 0.5),
+                WIDTH, HEIGHT, LEFT, load->verb->name, per_second(load), load->unit, percentile_ms(load, 0.5),
                 percentile_ms(load, 0.99));
         for (unsigned i = b->first; i < b->end; i++) {
                 double x = LEFT + step * (i - b->first), height = high * (double)b->n[i] / (double)b->most;
@@ -273,66 +238,59 @@ static void draw(FILE *out, const cli_load *load, const cli_verb *verb, const ba
                 WIDTH - LEFT, HEIGHT - 6);
 }
 
-/* Returns whether it is closed well. */
-static bool close_file(const cli_verb *verb, FILE *file, const char *path)
+/* Returns false after it has said what is wrong. */
+static bool write_file(const char *path, void (*put)(FILE *out, const cli_load *load, const bars *b),
+                       const cli_load *load, const bars *b)
 {
-        bool failed = !file || fflush(file) != 0 || ferror(file);
+        FILE *file = fopen(path, "we");
 
+        if (file)
+                put(file, load, b);
+        bool failed = !file || fflush(file) != 0 || ferror(file);
         if (failed)
-                fprintf(stderr, "celadon %s: %s: %s\n", verb->name, path, strerror(errno));
+                cli_say(load->verb, "%s: %s", path, strerror(errno));
         if (file)
                 fclose(file);
         return !failed;
 }
 
-static int report(cli_load *load, const cli_verb *verb)
+static int report(cli_load *load)
 {
         int status = 0;
 
         if (load->n == 0) {
-                fprintf(stderr, "celadon %s: none has ended in this time\n", verb->name);
+                cli_say(load->verb, "none has ended in this time");
                 return CLI_TIMEOUT;
         }
         qsort(load->samples, load->n, sizeof(load->samples[0]), compare);
         bars b = make_bars(load);
         if (load->json)
-                cli_print_json(stdout, to_json(load, verb, &b));
+                write_json(stdout, load, &b);
         else
                 print_text(load, &b);
-        if (load->output) {
-                FILE *file = fopen(load->output, "we");
-
-                if (file)
-                        cli_print_json(file, to_json(load, verb, &b));
-                status = close_file(verb, file, load->output) ? status : CLI_OUTPUT;
-        }
-        if (load->plot) {
-                FILE *file = fopen(load->plot, "we");
-
-                if (file)
-                        draw(file, load, verb, &b);
-                status = close_file(verb, file, load->plot) ? status : CLI_OUTPUT;
-        }
+        if (load->output && !write_file(load->output, write_json, load, &b))
+                status = CLI_OUTPUT;
+        if (load->plot && !write_file(load->plot, draw, load, &b))
+                status = CLI_OUTPUT;
         return status;
 }
 
 /* --- All of it -------------------------------------------------------------------------------- */
 
-typedef struct running {
-        const cli_verb *verb;
-        cli_load *load;
-} running;
-
-static int run(cel_ctx *ctx, void *arg)
+static int run_on_both_transports(cel_ctx *ctx, void *arg)
 {
-        const running *both = arg;
-        int r = open_both(ctx, both->load);
+        cli_load *load = arg;
+        int r = cel_transport_open(ctx, load->bus, &load->near);
 
         if (r >= 0)
-                r = both->load->run(ctx, both->load->arg);
+                r = cel_transport_open(ctx, load->bus, &load->far);
+        if (r >= 0)
+                r = cli_connect(ctx, load->near);
+        if (r >= 0)
+                r = load->run(ctx, load->arg);
         if (r < 0)
-                cli_say_error(ctx, both->verb, r);
-        close_both(ctx, both->load);
+                cli_say_error(ctx, load->verb, r);
+        close_both(ctx, load);
         return cli_status_of(r);
 }
 
@@ -342,10 +300,11 @@ int cli_load_main(const cli_verb *verb, int argc, char **argv, cli_load *load)
 
         if (status >= 0)
                 return status;
-        cel_log_set_level(CEL_LOG_ERROR);
-        status = init(load) ? cli_main(NULL, run, &(running){verb, load}) : CLI_TRANSPORT;
+        load->verb = verb;
+        status = prepare_load(load) ? cli_main(CLI_STACK_USUAL, run_on_both_transports, load) : CLI_TRANSPORT;
         if (status == 0)
-                status = report(load, verb);
-        fini(load);
+                status = report(load);
+        free(load->text);
+        free(load->samples);
         return status;
 }

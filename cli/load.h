@@ -9,6 +9,7 @@
 #include <celadon/transport.h>
 
 typedef struct cli_load {
+        const cli_verb *verb;
         const char *url;           /* of the bus, as it was given */
         char name[32];             /* what each queue and exchange begins with: no other benchmark's */
         char bus[4096];            /* the same, but what is declared there goes when this program has gone */
@@ -30,6 +31,7 @@ typedef struct cli_load {
         size_t n;
         int64_t wall_ns, cpu_ns; /* CPU time is that of this process */
         cel_time until;
+        unsigned places; /* that tasks have taken */
 } cli_load;
 
 /* Flags of all benchmarks, for a job whose member `load` is a cli_load. */

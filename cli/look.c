@@ -20,7 +20,6 @@ typedef struct job {
         bridge_look_options options;
         bridge_config *config; /* owned; NULL: none is wanted */
         bool online, quiet, json;
-        int (*look)(cel_ctx *ctx, struct job *j); /* NULL: the configuration is enough */
         bridge_findings findings;
         bridge_names told; /* owned; routes may have a finding in common, which is told once */
 } job;
@@ -36,67 +35,75 @@ static void on_finding(bridge_gravity gravity, const char *line, void *arg)
                 *told = j;
 }
 
-static int look(cel_ctx *ctx, void *arg)
+static int look_online(cel_ctx *ctx, void *arg);
+static int look_for_traps(cel_ctx *ctx, void *arg);
+static int look_at_all(cel_ctx *ctx, void *arg);
+
+/* All three verbs judge the configuration first. */
+static int judge_and_look(const cli_verb *verb, int argc, char **argv)
 {
-        job *j = arg;
-
-        return j->look(ctx, j);
-}
-
-static int run(job *j)
-{
-        const cel_runtime_options options = {.stack_bytes = 2 * 1024 * 1024}; /* for answers that nest */
-
-        if (j->path && bridge_config_load(j->path, cli_print_config_error, &j->json, &j->config) < 0)
-                return CLI_CONFIG;
-        if (j->config) /* says which broker, whatever other verbs have for theirs */
-                j->options.transport = NULL;
-        j->options.config = j->config;
-        j->findings = (bridge_findings){.on_finding = on_finding, .arg = j};
-        cel_log_set_level(CEL_LOG_ERROR); /* what matters is a finding */
-        if (j->config) {
-                bridge_judge_order(j->config, &j->findings);
-                bridge_judge_guards(j->config, &j->findings);
-                bridge_judge_match(j->config, &j->findings);
-                bridge_judge_certificates(j->config, &j->findings);
-        }
-        int status = j->look ? cli_main(&options, look, j) : EXIT_SUCCESS;
-        bridge_names_fini(&j->told, NULL);
-        bridge_config_free(j->config);
-        return status == 0 && j->findings.n[BRIDGE_WRONG] > 0 ? (j->look ? CLI_REMOTE : CLI_CONFIG) : status;
-}
-
-/* Read the arguments, then look. */
-static int look_by(const cli_verb *verb, int argc, char **argv, int (*fn)(cel_ctx *ctx, job *j))
-{
-        job j = {.look = fn};
+        job j = {.findings = {.on_finding = on_finding, .arg = &j}};
         int status = cli_read_arguments(verb, argc, argv, &j);
+        cel_task_fn look = verb == &cli_doctor          ? look_at_all
+                           : verb == &cli_bridge_doctor ? look_for_traps
+                           : j.online                   ? look_online
+                                                        : NULL;
 
-        return status >= 0 ? status : run(&j);
+        if (status >= 0)
+                return status;
+        if (j.path && bridge_config_load(j.path, cli_print_config_error, &j.json, &j.config) < 0)
+                return CLI_CONFIG;
+        j.options.config = j.config;
+        if (j.config) {
+                j.options.transport = NULL; /* it says which broker, whatever other verbs have for theirs */
+                bridge_judge_order(j.config, &j.findings);
+                bridge_judge_guards(j.config, &j.findings);
+                bridge_judge_match(j.config, &j.findings);
+                bridge_judge_certificates(j.config, &j.findings);
+        }
+        status = look ? cli_main(CLI_STACK_LARGE, look, &j) : EXIT_SUCCESS;
+        bridge_names_fini(&j.told, NULL);
+        bridge_config_free(j.config);
+        return status == 0 && j.findings.n[BRIDGE_WRONG] > 0 ? (look ? CLI_REMOTE : CLI_CONFIG) : status;
 }
 
-#define FLAGS_OF_ALL                                                                                       \
-        {CLI_FLAG_MANAGEMENTS(job, options)}, {CLI_FLAG_QUIET(job, quiet, "no lines about what is fine")}, \
-        {                                                                                                  \
-                CLI_FLAG_JSON(job, json)                                                                   \
+/* NAME=URL is that of one broker. */
+static const char *read_management(const char *text, void *look_options)
+{
+        bridge_look_options *options = look_options;
+        const char *url = text + strcspn(text, "=:"), *ignored;
+        size_t n = 0;
+
+        if (*url != '=' || url == text)
+                return cli_read_http_url(text, &options->management);
+        while (options->managements[n])
+                n++;
+        if (n == BRIDGE_MANAGEMENTS_MAX)
+                return "no more than 64 brokers";
+        options->managements[n] = text;
+        return cli_read_http_url(url + 1, &ignored);
+}
+
+#define FLAG_MANAGEMENT                                                   \
+        "management", 'm', "URL", CLI_OWN(job, options, read_management), \
+                .setting = true,                                          \
+                .help = CLI_MANAGEMENT_IS                                 \
+                ". NAME=URL is that of one broker among several, and may come several times"
+#define FLAGS_OF_ALL                                                                    \
+        {FLAG_MANAGEMENT}, {CLI_FLAG_QUIET(job, quiet, "no lines about what is fine")}, \
+        {                                                                               \
+                CLI_FLAG_JSON(job, json)                                                \
         }
 
 static const cli_value config_argument[] = {{CLI_ARGUMENT_CONFIG(job, path)}, {0}};
 
 /* --- celadon bridge check --------------------------------------------------------------------- */
 
-static int look_online(cel_ctx *ctx, job *j)
+static int look_online(cel_ctx *ctx, void *arg)
 {
+        job *j = arg;
+
         return bridge_check_online(ctx, &j->options, &j->findings);
-}
-
-static int check(const cli_verb *verb, int argc, char **argv)
-{
-        job j = {0};
-        int status = cli_read_arguments(verb, argc, argv, &j);
-
-        j.look = j.online ? look_online : NULL;
-        return status >= 0 ? status : run(&j);
 }
 
 const cli_verb cli_bridge_check = {
@@ -114,13 +121,15 @@ const cli_verb cli_bridge_check = {
         .examples =
                 (const cli_example[]){
                         {"before the bridge is started", "celadon bridge check bridge.yaml --online"}, {0}},
-        .run = check,
+        .run = judge_and_look,
 };
 
 /* --- celadon bridge doctor -------------------------------------------------------------------- */
 
-static int look_for_traps(cel_ctx *ctx, job *j)
+static int look_for_traps(cel_ctx *ctx, void *arg)
 {
+        job *j = arg;
+
         return bridge_look_at_brokers(ctx, &j->options, true, &j->findings);
 }
 
@@ -131,11 +140,6 @@ static const char *check_doctor(const void *arg)
         if (j->path && j->options.transport)
                 return "CONFIG.yaml or --url, not both";
         return j->path || j->options.transport ? NULL : "CONFIG.yaml or --url is needed";
-}
-
-static int bridge_doctor_verb(const cli_verb *verb, int argc, char **argv)
-{
-        return look_by(verb, argc, argv, look_for_traps);
 }
 
 const cli_verb cli_bridge_doctor = {
@@ -157,7 +161,7 @@ const cli_verb cli_bridge_doctor = {
                 (const cli_example[]){{"what a bridge has to do with", "celadon bridge doctor bridge.yaml"},
                                       {0}},
         .check = check_doctor,
-        .run = bridge_doctor_verb,
+        .run = judge_and_look,
 };
 
 /* --- celadon doctor --------------------------------------------------------------------------- */
@@ -235,8 +239,9 @@ static void ask_bridge(cel_ctx *ctx, job *j)
         json_decref(status);
 }
 
-static int look_at_all(cel_ctx *ctx, job *j)
+static int look_at_all(cel_ctx *ctx, void *arg)
 {
+        job *j = arg;
         const char *transport = j->config ? j->config->transport : j->options.transport;
         const bridge_capacity capacity = bridge_capacity_get();
 
@@ -258,11 +263,6 @@ static int look_at_all(cel_ctx *ctx, job *j)
         return r >= 0 && j->config ? bridge_check_apis(ctx, j->config, &j->findings) : r;
 }
 
-static int doctor(const cli_verb *verb, int argc, char **argv)
-{
-        return look_by(verb, argc, argv, look_at_all);
-}
-
 const cli_verb cli_doctor = {
         .name = "doctor",
         .summary = "look for what is wrong, with this machine, the broker and a bridge",
@@ -282,5 +282,5 @@ const cli_verb cli_doctor = {
                 (const cli_example[]){{"this machine and its broker", "celadon doctor"},
                                       {"and all that a bridge needs", "celadon doctor bridge.yaml --quiet"},
                                       {0}},
-        .run = doctor,
+        .run = judge_and_look,
 };

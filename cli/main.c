@@ -13,20 +13,18 @@ typedef struct job {
         bool version, json;
 } job;
 
-static const char *check(const void *arg)
+static const char *check_version_flags(const void *arg)
 {
         const job *j = arg;
 
         return j->json && !j->version ? "--json stands behind a verb, or beside --version" : NULL;
 }
 
-static int run(const cli_verb *verb, int argc, char **argv)
+static int tell_version(const cli_verb *verb, int argc, char **argv)
 {
         job j = {0};
-
-        if (argc > 1 && *argv[1] != '-')
-                return cli_refuse_verb(verb, argv[1]);
         int status = cli_read_arguments(verb, argc, argv, &j);
+
         if (status >= 0)
                 return status;
         if (!j.version) {
@@ -69,8 +67,8 @@ const cli_verb cli_root = {
         .verbs = (const cli_verb *const[]){&cli_bench, &cli_bridge, &cli_bus, &cli_call, &cli_cast,
                                            &cli_complete, &cli_completion, &cli_doctor, &cli_help,
                                            &cli_listen, &cli_man, &cli_notify, &cli_ping, &cli_top, NULL},
-        .check = check,
-        .run = run,
+        .check = check_version_flags,
+        .run = tell_version,
 };
 
 int main(int argc, char **argv)

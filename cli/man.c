@@ -3,6 +3,7 @@
  * celadon man: pages of the manual, of the verbs' tables. */
 #include "cli/cli.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,25 +13,8 @@
 /* --- troff ------------------------------------------------------------------------------------ */
 
 /* Characters that are something else to troff, and how to write them. */
-static const char *escaped(char c)
-{
-        switch (c) {
-        case '\\':
-                return "\\e";
-        case '-':
-                return "\\-";
-        case '^':
-                return "\\(ha";
-        case '~':
-                return "\\(ti";
-        case '`':
-                return "\\(ga";
-        case '\'':
-                return "\\(aq";
-        default:
-                return NULL;
-        }
-}
+static const char *const escapes[256] = {
+        ['\\'] = "\\e", ['-'] = "\\-", ['^'] = "\\(ha", ['~'] = "\\(ti", ['`'] = "\\(ga", ['\''] = "\\(aq"};
 
 /* Print a text that is to look as it is written; an empty line parts paragraphs. */
 static void print_text(FILE *out, const char *text)
@@ -44,8 +28,8 @@ static void print_text(FILE *out, const char *text)
                 } else if (strncmp(c, "…", strlen("…")) == 0) {
                         fputs("...", out); /* man leaves the character out where the locale is not UTF-8 */
                         c += strlen("…") - 1;
-                } else if (escaped(*c)) {
-                        fputs(escaped(*c), out);
+                } else if (escapes[(unsigned char)*c]) {
+                        fputs(escapes[(unsigned char)*c], out);
                 } else {
                         fputc(*c, out);
                 }
@@ -53,11 +37,20 @@ static void print_text(FILE *out, const char *text)
         fputc('\n', out);
 }
 
-/* A term in bold, with its text indented below it. */
-static void print_item(FILE *out, const char *term, const char *text)
+static void print_section(FILE *out, const char *name)
 {
+        fputs(".SH ", out);
+        for (; *name; name++)
+                fputc(toupper((unsigned char)*name), out);
+        fputc('\n', out);
+}
+
+/* A term in bold, with its text indented below it. */
+static void print_item(FILE *out, int indent, const char *term, const char *text)
+{
+        (void)indent;
         fputs(".TP\n.B ", out);
-        print_text(out, term);
+        print_text(out, term + strspn(term, " "));
         print_text(out, text);
 }
 
@@ -73,7 +66,7 @@ static void print_page_name(FILE *out, const cli_verb *verb)
 
 static void print_head(FILE *out, const cli_verb *verb)
 {
-        char *synopsis = NULL, text[CLI_RIGHT_BYTES];
+        char *synopsis = NULL, text[CLI_SENTENCES_BYTES];
         size_t n;
         FILE *memory = open_memstream(&synopsis, &n);
 
@@ -97,44 +90,6 @@ static void print_head(FILE *out, const cli_verb *verb)
                 fputs(".PP\n", out);
                 print_text(out, text);
         }
-}
-
-static void print_values(FILE *out, const cli_verb *verb)
-{
-        char left[CLI_LEFT_BYTES], right[CLI_RIGHT_BYTES];
-
-        if (verb->arguments)
-                fputs(".SH ARGUMENTS\n", out);
-        for (const cli_value *a = verb->arguments; a && a->name; a++) {
-                cli_describe(a, left, right);
-                print_item(out, a->name, right);
-        }
-        if (verb->flags)
-                fputs(".SH FLAGS\n", out);
-        for (const cli_value *flag = verb->flags; flag && flag->name; flag++) {
-                cli_describe(flag, left, right);
-                print_item(out, left + strspn(left, " "), right);
-        }
-}
-
-static void print_verbs(FILE *out, const cli_verb *verb)
-{
-        if (verb->verbs)
-                fputs(".SH VERBS\n", out);
-        for (const cli_verb *const *v = verb->verbs; v && *v; v++)
-                if (!(*v)->hidden)
-                        print_item(out, cli_short_name(*v), (*v)->summary);
-}
-
-static void print_ends(FILE *out, const cli_verb *verb)
-{
-        char status[CLI_STATUS_BYTES];
-        const char *means;
-        unsigned place = 0;
-
-        fputs(".SH EXIT STATUS\n", out);
-        while (cli_next_end(verb, &place, status, &means))
-                print_item(out, status, means);
 }
 
 static void print_examples(FILE *out, const cli_verb *verb)
@@ -177,6 +132,7 @@ static void print_others(FILE *out, const cli_verb *verb)
 
 static int write_page(const cli_verb *verb, const char *folder)
 {
+        static const cli_layout layout = {print_section, print_item};
         char path[4096];
         size_t n = (size_t)snprintf(path, sizeof(path), "%s/celadon%s%s.1", folder, *verb->name ? "-" : "",
                                     verb->name);
@@ -189,10 +145,8 @@ static int write_page(const cli_verb *verb, const char *folder)
         if (!out)
                 return -errno;
         print_head(out, verb);
-        print_verbs(out, verb);
-        print_values(out, verb);
-        if (verb->run)
-                print_ends(out, verb);
+        cli_print_words(out, verb, &layout);
+        cli_print_ends(out, verb, &layout);
         print_examples(out, verb);
         print_others(out, verb);
         bool failed = ferror(out);
@@ -231,7 +185,7 @@ static int man(const cli_verb *verb, int argc, char **argv)
                                   j.folder, j.folder, j.folder);
         int r = mkdir(j.folder, 0777) < 0 && errno != EEXIST ? -errno : write_pages(&cli_root, j.folder);
         if (r < 0) {
-                fprintf(stderr, "celadon man: %s: %s\n", j.folder, strerror(-r));
+                cli_say(verb, "%s: %s", j.folder, strerror(-r));
                 return CLI_OUTPUT;
         }
         return 0;

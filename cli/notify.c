@@ -30,17 +30,6 @@ static bool sends_by(const job *j, const char *driver)
         return false;
 }
 
-/* People look for it there, perhaps on another bus than the one they meant. */
-static void tell_where(const job *j, const char *exchange)
-{
-        char url[256];
-
-        /* Without options, which may have secrets, too. */
-        snprintf(url, sizeof(url), "%.*s", (int)strcspn(j->url, "?"), j->url);
-        fprintf(stderr, "celadon notify: sent to %s, exchange \"%s\"%s\n", bridge_quote(url).text, exchange,
-                cli_default_bus ? "; neither --url nor CELADON_URL says to which bus" : "");
-}
-
 /* The queue is the sender's, so it takes what nobody listens to, and no broker returns that. Who else has a queue there, as pools do, no
  * broker tells. */
 static void tell_if_unheard(cel_ctx *ctx, cel_transport *bus, const job *j, const char *exchange)
@@ -54,32 +43,38 @@ static void tell_if_unheard(cel_ctx *ctx, cel_transport *bus, const job *j, cons
 
                 snprintf(queue, sizeof(queue), "%s.%s", *topic, j->priority);
                 if (cel_transport_inspect_queue(ctx, bus, queue, &state) >= 0 && state.consumers == 0)
-                        fprintf(stderr,
-                                "celadon notify: nobody listens to queue %s of exchange \"%s\", which has "
-                                "%u waiting; only a listener with a pool has got a copy\n",
+                        cli_say(&cli_notify,
+                                "nobody listens to queue %s of exchange \"%s\", which has "
+                                "%u waiting; only a listener with a pool has got a copy",
                                 queue, exchange, state.messages);
         }
 }
 
-static void tell(cel_ctx *ctx, cel_transport *bus, const job *j)
+static void tell_where_it_went(cel_ctx *ctx, cel_transport *bus, const job *j)
 {
         const char *exchange = j->options.exchange ? j->options.exchange : "openstack";
+        char url[256];
 
         if (j->drivers.n > 0 && !sends_by(j, "messaging"))
                 return;
+        /* People look for it there, perhaps on another bus than the one they meant. The URL's options may have secrets, too. */
+        snprintf(url, sizeof(url), "%.*s", (int)strcspn(j->url, "?"), j->url);
         if (!j->json && cli_is_terminal(stderr))
-                tell_where(j, exchange);
+                cli_say(&cli_notify, "sent to %s, exchange \"%s\"%s", bridge_quote(url).text, exchange,
+                        cli_default_bus ? "; neither --url nor CELADON_URL says to which bus" : "");
         if (strncmp(j->url, "memory:", 7) != 0) /* where nobody else can be */
                 tell_if_unheard(ctx, bus, j, exchange);
 }
 
-static int run(cel_ctx *ctx, void *arg)
+static int send_notification(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
         cel_auto(cel_transport) *bus = NULL;
         cel_auto(cel_notifier) *notifier = NULL;
         CEL_WITHIN_MS(ctx, j->timeout_ms);
 
+        if (sends_by(j, "log") || sends_by(j, "routing"))
+                cel_log_set_level(CEL_LOG_INFO);
         int r = cel_transport_open(ctx, j->url, &bus);
         if (r >= 0)
                 r = cel_notifier_new(ctx, bus, &j->options, &notifier);
@@ -92,7 +87,7 @@ static int run(cel_ctx *ctx, void *arg)
         else if (j->json)
                 cli_print_json(stdout, json_pack("{s:b}", "sent", 1));
         if (r >= 0)
-                tell(ctx, bus, j);
+                tell_where_it_went(ctx, bus, j);
         cel_notifier_free(CEL_TAKE(notifier));
         if (bus)
                 cel_transport_close(ctx, CEL_TAKE(bus));
@@ -129,7 +124,7 @@ static const cli_value flags[] = {
         {0},
 };
 
-static const char *check(const void *arg)
+static const char *check_notify_flags(const void *arg)
 {
         const job *j = arg;
 
@@ -142,13 +137,10 @@ static int notify(const cli_verb *verb, int argc, char **argv)
         int status = cli_read_arguments(verb, argc, argv, &j);
 
         if (status < 0) {
-                /* This verb says itself what matters. */
-                cel_log_set_level(sends_by(&j, "log") || sends_by(&j, "routing") ? CEL_LOG_INFO
-                                                                                 : CEL_LOG_ERROR);
                 j.options.topics = cli_list_or_null(&j.topics);
                 j.options.drivers = cli_list_or_null(&j.drivers);
                 j.options.retry = j.retry == 0 ? CEL_RETRY_NEVER : j.retry < 0 ? 0 : (int)j.retry;
-                status = cli_main(NULL, run, &j);
+                status = cli_main(CLI_STACK_USUAL, send_notification, &j);
         }
         json_decref(j.payload);
         json_decref(j.context);
@@ -166,6 +158,6 @@ const cli_verb cli_notify = {
                                            "celadon notify --exchange nova compute.instance.create.end "
                                            "'{\"state\": \"active\"}'"},
                                           {0}},
-        .check = check,
+        .check = check_notify_flags,
         .run = notify,
 };

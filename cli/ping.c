@@ -104,17 +104,6 @@ static int add_queue(cel_ctx *ctx, ping_round *round, const char *queue)
                        : 0;
 }
 
-static int find_in_file(cel_ctx *ctx, job *j)
-{
-        cel_auto_free cel_bus_queue *queues = NULL;
-        size_t n = 0;
-        int r = cel_bus_list(ctx, j->url, &queues, &n);
-
-        for (size_t i = 0; i < n && r >= 0; i++)
-                r = add_queue(ctx, &j->round, queues[i].name);
-        return r;
-}
-
 static int find_on_broker(cel_ctx *ctx, job *j)
 {
         bridge_broker_view view;
@@ -139,19 +128,26 @@ static int find_on_broker(cel_ctx *ctx, job *j)
 
 static int find_servers(cel_ctx *ctx, job *j)
 {
+        cel_auto_free cel_bus_queue *queues = NULL;
+        size_t n = 0;
         int r = 0;
 
         for (unsigned i = 0; i < j->named.n && r >= 0; i++)
                 r = add_server(ctx, &j->round, j->named.texts[i]);
         if (j->named.n > 0)
                 return r;
-        return strncmp(j->url, "bus:", 4) == 0 ? find_in_file(ctx, j) : find_on_broker(ctx, j);
+        if (strncmp(j->url, "bus:", 4) != 0)
+                return find_on_broker(ctx, j);
+        r = cel_bus_list(ctx, j->url, &queues, &n);
+        for (size_t i = 0; i < n && r >= 0; i++)
+                r = add_queue(ctx, &j->round, queues[i].name);
+        return r;
 }
 
 /* --- Asking ----------------------------------------------------------------------------------- */
 
 /* Judge what came of a call. A result below zero: the bus is to blame, and not the server. */
-static int judge(cel_ctx *ctx, job *j, ping_server *server, int r)
+static int judge_answer(cel_ctx *ctx, job *j, ping_server *server, int r)
 {
         cel_transport_stats stats = cel_transport_get_stats(j->bus);
 
@@ -197,7 +193,7 @@ static int ask(cel_ctx *ctx, job *j, ping_server *server)
         int64_t begun_ns = cel_ctx_now(ctx).ns;
         r = cel_rpc_call(ctx, j->client, &(cel_rpc_options){.server = server->name}, method, NULL, NULL);
         server->took_us = (cel_ctx_now(ctx).ns - begun_ns) / CEL_NS_PER_US;
-        return judge(ctx, j, server, r);
+        return judge_answer(ctx, j, server, r);
 }
 
 /* Ask one after the other, beside other tasks that do the same. */
@@ -209,22 +205,6 @@ static int ask_some(cel_ctx *ctx, void *arg)
         while (j->asked < j->round.n && r >= 0)
                 r = ask(ctx, j, &j->round.servers[j->asked++]);
         return r;
-}
-
-static int ask_all(cel_ctx *ctx, job *j)
-{
-        cel_scope *scope;
-        int r = cel_scope_open(ctx, CEL_SCOPE_FAIL_FAST, &scope);
-
-        if (r < 0)
-                return r;
-        j->asked = 0;
-        for (size_t i = 0; i < j->round.n && i < AT_ONCE_MAX && r >= 0; i++)
-                r = cel_spawn(ctx, scope, "ping", ask_some, j, NULL);
-        if (r < 0)
-                cel_scope_cancel(scope);
-        int closed = cel_scope_close(ctx, scope);
-        return r < 0 ? r : closed;
 }
 
 /* --- Telling ---------------------------------------------------------------------------------- */
@@ -240,14 +220,12 @@ static const struct {
 };
 
 /* Print a summary on the first line, which is what monitoring systems show, and a table; with `quiet` only of servers that are not
- * alive. With `time`, the summary begins with it. */
-static void print_table(const ping_round *round, bool quiet, bool time)
+ * alive. The summary begins with `now`, unless that is NULL. */
+static void print_table(const ping_round *round, bool quiet, const char *now)
 {
-        cli_table table = {.columns = 3};
-        char now[BRIDGE_TIME_BYTES];
+        cli_table table = {0};
 
-        bridge_format_time(bridge_time_of_day_ms(), now);
-        if (time)
+        if (now)
                 printf("%s ", now);
         if (round->n == 0) {
                 printf("no server of topic \"%s\" is known: there is no queue \"%s.…\"\n", round->topic,
@@ -258,9 +236,7 @@ static void print_table(const ping_round *round, bool quiet, bool time)
                round->topic);
         if (quiet && round->n == round->by_state[PING_ALIVE])
                 return;
-        cli_table_add(&table, "SERVER");
-        cli_table_add(&table, ">MS");
-        cli_table_add(&table, "STATE");
+        cli_table_add_heads(&table, "SERVER >MS STATE");
         for (size_t i = 0; i < round->n; i++) {
                 const ping_server *s = &round->servers[i];
 
@@ -277,11 +253,8 @@ static void print_table(const ping_round *round, bool quiet, bool time)
 }
 
 /* Print an object for each server. */
-static void print_json(const ping_round *round, bool quiet)
+static void print_json(const ping_round *round, bool quiet, const char *now)
 {
-        char now[BRIDGE_TIME_BYTES];
-
-        bridge_format_time(bridge_time_of_day_ms(), now);
         for (size_t i = 0; i < round->n; i++) {
                 const ping_server *s = &round->servers[i];
                 bool alive = s->state == PING_ALIVE;
@@ -370,23 +343,24 @@ static int status_of(const ping_round *round)
                                                                                     : CLI_REMOTE;
 }
 
-static void tell(job *j)
+static void tell_round(job *j)
 {
         ping_round *round = &j->round;
+        char now[BRIDGE_TIME_BYTES];
 
+        bridge_format_time(bridge_time_of_day_ms(), now);
         memset(round->by_state, 0, sizeof(round->by_state));
         for (size_t i = 0; i < round->n; i++)
                 round->by_state[round->servers[i].state]++;
         if (j->metrics && strcmp(j->metrics, "-") == 0)
                 return;
         if (j->json)
-                print_json(round, j->quiet);
+                print_json(round, j->quiet, now);
         else
-                print_table(round, j->quiet, j->interval_ms > 0);
+                print_table(round, j->quiet, j->interval_ms > 0 ? now : NULL);
         if (j->is_logged)
-                fputs("celadon ping: some servers log this as an error: --rpc-version, with the service's "
-                      "own version, spares them that\n",
-                      stderr);
+                cli_say(&cli_ping, "some servers log this as an error: --rpc-version, with the service's "
+                                   "own version, spares them that");
 }
 
 static int ask_once(cel_ctx *ctx, job *j)
@@ -395,38 +369,26 @@ static int ask_once(cel_ctx *ctx, job *j)
 
         if (r >= 0)
                 r = find_servers(ctx, j);
+        j->asked = 0;
         if (r >= 0)
-                r = ask_all(ctx, j);
+                r = cli_run_tasks(ctx, "ping", j->round.n < AT_ONCE_MAX ? j->round.n : AT_ONCE_MAX, ask_some,
+                                  j);
         if (r == CEL_ECANCELED)
                 return r;
         j->round.failed = r < 0;
         if (r < 0)
                 cli_say_error(ctx, &cli_ping, r);
         else
-                tell(j);
+                tell_round(j);
         j->status = r < 0 ? CLI_TRANSPORT : status_of(&j->round);
         if (j->metrics && !write_metrics(&j->round, j->metrics)) {
-                fprintf(stderr, "celadon ping: %s: %s\n", j->metrics, strerror(errno));
+                cli_say(&cli_ping, "%s: %s", j->metrics, strerror(errno));
                 j->status = CLI_OUTPUT;
         }
         return fflush(stdout) == 0 ? 0 : CEL_ECLOSED;
 }
 
-static int ask_again_and_again(cel_ctx *ctx, job *j)
-{
-        int r;
-
-        do {
-                cel_time next = cel_time_add_ms(cel_ctx_now(ctx), j->interval_ms);
-
-                r = ask_once(ctx, j);
-                if (r >= 0 && j->interval_ms > 0)
-                        r = cel_sleep_ms(ctx, (next.ns - cel_ctx_now(ctx).ns) / CEL_NS_PER_MS);
-        } while (r >= 0 && j->interval_ms > 0);
-        return r;
-}
-
-static int run(cel_ctx *ctx, void *arg)
+static int ask_in_rounds(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
         const cel_rpc_options options = {.timeout_ms = j->timeout_ms, .mandatory = CEL_YES};
@@ -436,8 +398,14 @@ static int run(cel_ctx *ctx, void *arg)
                 r = cel_rpc_client_new(ctx, j->bus, &j->target, &options, &j->client);
         if (r < 0)
                 cli_say_error(ctx, &cli_ping, r);
-        else
-                r = ask_again_and_again(ctx, j);
+        while (r >= 0) {
+                cel_time next = cel_time_add_ms(cel_ctx_now(ctx), j->interval_ms);
+
+                r = ask_once(ctx, j);
+                if (r < 0 || j->interval_ms == 0)
+                        break;
+                r = cel_sleep_ms(ctx, (next.ns - cel_ctx_now(ctx).ns) / CEL_NS_PER_MS);
+        }
         cel_rpc_client_free(j->client);
         if (j->bus)
                 cel_transport_close(ctx, j->bus);
@@ -454,7 +422,8 @@ static const cli_value flags[] = {
          .help = "the server; may come several times; without it, all that have a queue"},
         {"rpc-version", 0, "N.N", CLI_TEXT(job, target.version),
          .help = "the service's own; else it may log an error for each ping"},
-        {CLI_FLAG_MANAGEMENT(job, management)},
+        {"management", 'm', "URL", CLI_OWN(job, management, cli_read_http_url), .setting = true,
+         .help = CLI_MANAGEMENT_IS},
         {"timeout", 'T', "TIME", CLI_TIME(job, timeout_ms), .fallback = "5s",
          .help = "how long a server may take to answer"},
         {"interval", 'i', "TIME", CLI_TIME(job, interval_ms),
@@ -469,7 +438,6 @@ static const cli_value flags[] = {
 
 static int ping(const cli_verb *verb, int argc, char **argv)
 {
-        const cel_runtime_options options = {.stack_bytes = 2 * 1024 * 1024}; /* for answers that nest */
         job j = {0};
         int status = cli_read_arguments(verb, argc, argv, &j);
 
@@ -477,8 +445,7 @@ static int ping(const cli_verb *verb, int argc, char **argv)
                 return status;
         j.round.exchange = j.target.exchange ? j.target.exchange : "openstack";
         j.round.topic = j.target.topic;
-        cel_log_set_level(CEL_LOG_ERROR);
-        status = cli_main(&options, run, &j);
+        status = cli_main(CLI_STACK_LARGE, ask_in_rounds, &j);
         for (size_t i = 0; i < j.round.n; i++)
                 free(j.round.servers[i].name);
         free(j.round.servers);

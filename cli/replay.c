@@ -18,7 +18,7 @@ typedef struct job {
         const char *path;
         bridge_replay_options options;
         bridge_config *config; /* owned */
-        bool dry_run, json;
+        bool json;
         long limit;
         bridge_replay_totals totals;
         cli_progress progress;
@@ -26,8 +26,14 @@ typedef struct job {
 
 /* --- Telling ---------------------------------------------------------------------------------- */
 
-static void print_letter(FILE *out, const job *j, const bridge_letter *l, const char *failure)
+/* Failures are told on standard error, a dry run on standard output. */
+static void print_letter(void *arg, const bridge_letter *l, const char *failure)
 {
+        const job *j = arg;
+        FILE *out = failure ? stderr : stdout;
+
+        if (failure)
+                fputs("celadon bridge replay: ", stderr);
         if (j->json)
                 cli_print_json(out,
                                json_pack("{s:s*, s:s, s:s, s:s, s:I, s:I, s:I, s:s, s:s, s:s}", "failure",
@@ -43,14 +49,6 @@ static void print_letter(FILE *out, const job *j, const bridge_letter *l, const 
                                   l->reason, l->status, l->attempts, l->replays, l->queue, l->key, l->error);
         if (!j->json)
                 fputc('\n', out);
-}
-
-/* Failures are told on standard error, a dry run on standard output. */
-static void on_letter(void *arg, const bridge_letter *letter, const char *failure)
-{
-        if (failure)
-                fputs("celadon bridge replay: ", stderr);
-        print_letter(failure ? stderr : stdout, arg, letter, failure);
 }
 
 static const char *const ends[] = {
@@ -86,13 +84,6 @@ static void print_totals(const job *j, const bridge_replay_totals *t, const char
 
 /* --- Running ---------------------------------------------------------------------------------- */
 
-static int exit_status(int r, const bridge_replay_totals *totals)
-{
-        if (r < 0 && r != CEL_ECANCELED)
-                return cli_status_of(r);
-        return totals->failed > 0 || totals->end > BRIDGE_REPLAY_LIMIT ? CLI_REMOTE : 0;
-}
-
 static uint64_t count_letters(void *arg)
 {
         job *j = arg;
@@ -104,7 +95,7 @@ static uint64_t count_letters(void *arg)
 }
 
 /* A request to stop cancels it. */
-static int run(cel_ctx *ctx, void *arg)
+static int replay_letters(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
         const bridge_replay_totals *totals = &j->totals;
@@ -118,9 +109,11 @@ static int run(cel_ctx *ctx, void *arg)
         if (r < 0)
                 cli_say_error(ctx, &cli_bridge_replay, r);
         else if (totals->end > BRIDGE_REPLAY_LIMIT)
-                fprintf(stderr, "celadon bridge replay: %s\n", stopped_because[totals->end]);
+                cli_say(&cli_bridge_replay, "%s", stopped_because[totals->end]);
         print_totals(j, totals, r == CEL_ECANCELED ? "interrupted" : r < 0 ? "error" : ends[totals->end]);
-        return exit_status(r, totals);
+        if (r < 0 && r != CEL_ECANCELED)
+                return cli_status_of(r);
+        return totals->failed > 0 || totals->end > BRIDGE_REPLAY_LIMIT ? CLI_REMOTE : 0;
 }
 
 /* --- Arguments -------------------------------------------------------------------------------- */
@@ -166,7 +159,7 @@ static const cli_value flags[] = {
         {"limit", 0, "N", CLI_NUMBER(job, limit, 1, INT32_MAX), .help = "how many at most"},
         {"rate", 0, "N/s", CLI_OWN(job, options.rate, read_rate), .fallback = "20/s",
          .help = "how many a second at most"},
-        {"dry-run", 0, NULL, CLI_SWITCH(job, dry_run),
+        {"dry-run", 0, NULL, CLI_SWITCH(job, options.dry_run),
          .help = "print those that would be replayed, and change nothing"},
         {CLI_FLAG_JSON(job, json)},
         {0},
@@ -174,19 +167,17 @@ static const cli_value flags[] = {
 
 static int replay(const cli_verb *verb, int argc, char **argv)
 {
-        job j = {.options = {.on_letter = on_letter}};
+        job j = {.options = {.on_letter = print_letter, .arg = &j}};
         int status = cli_read_arguments(verb, argc, argv, &j);
 
         if (status >= 0)
                 return status;
-        j.options.dry_run = j.dry_run;
         j.options.limit = (uint64_t)j.limit;
-        j.options.arg = &j;
         if (bridge_config_load(j.path, cli_print_config_error, NULL, &j.config) < 0)
                 return CLI_CONFIG;
-        cel_log_set_level(CEL_LOG_ERROR); /* what matters, this says itself */
-        status = cli_has_route(verb, j.path, j.config, j.options.filter.route) ? cli_main(NULL, run, &j)
-                                                                               : CLI_USAGE;
+        status = cli_has_route(verb, j.path, j.config, j.options.filter.route)
+                         ? cli_main(CLI_STACK_USUAL, replay_letters, &j)
+                         : CLI_USAGE;
         bridge_config_free(j.config);
         return status;
 }

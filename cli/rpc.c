@@ -4,7 +4,6 @@
 #include "cli/cli.h"
 
 #include <celadon/celadon.h>
-#include <string.h>
 
 typedef struct job {
         bool is_call, json;
@@ -12,7 +11,6 @@ typedef struct job {
         cel_target target;
         cel_rpc_options options;
         bool fanout;
-        int64_t timeout_ms;
         json_t *args, *context; /* owned */
 } job;
 
@@ -31,8 +29,8 @@ static void print_error(const cel_ctx *ctx, const job *j, int r)
         for (size_t i = 0; i < json_array_size(remote->traceback) && !j->json; i++)
                 if (json_is_string(json_array_get(remote->traceback, i)))
                         fputs(json_string_value(json_array_get(remote->traceback, i)), stderr);
-        fprintf(stderr, "celadon call: %s%s%s: %s\n", remote->module, *remote->module ? "." : "",
-                remote->class_name, remote->message);
+        cli_say(&cli_call, "%s%s%s: %s", remote->module, *remote->module ? "." : "", remote->class_name,
+                remote->message);
 }
 
 /* People are told that no server listens: it may be about to start, or its topic may be misspelled. Programs get the error in the end. */
@@ -40,32 +38,21 @@ static void tell_that_it_waits(const cel_target *target)
 {
         if (!cli_is_terminal(stderr))
                 return;
-        fprintf(stderr, "celadon call: nobody listens to topic \"%s\"%s%s%s yet; waiting\n", target->topic,
+        cli_say(&cli_call, "nobody listens to topic \"%s\"%s%s%s yet; waiting", target->topic,
                 target->server ? " as server \"" : "", target->server ? target->server : "",
                 target->server ? "\"" : "");
         if (!target->exchange)
-                fputs("celadon call: the exchange is openstack, since --exchange does not say which\n",
-                      stderr);
+                cli_say(&cli_call, "the exchange is openstack, since --exchange does not say which");
 }
 
-static int call(cel_ctx *ctx, cel_rpc_client *client, const job *j, json_t **ret_result)
+static int call_or_cast(cel_ctx *ctx, void *arg)
 {
         const cel_rpc_options at_once = {.mandatory = CEL_YES};
-        int r = cel_rpc_call(ctx, client, &at_once, j->method, json_incref(j->args), ret_result);
-
-        if (r != CEL_EUNROUTABLE)
-                return r;
-        tell_that_it_waits(&j->target);
-        return cel_rpc_call(ctx, client, NULL, j->method, json_incref(j->args), ret_result);
-}
-
-static int run(cel_ctx *ctx, void *arg)
-{
         job *j = arg;
         cel_auto(cel_transport) *bus = NULL;
         cel_auto(cel_rpc_client) *client = NULL;
         json_t *result = NULL;
-        CEL_WITHIN_MS(ctx, j->timeout_ms);
+        CEL_WITHIN_MS(ctx, j->options.timeout_ms);
 
         int r = cel_transport_open(ctx, j->url, &bus);
         if (r >= 0)
@@ -73,9 +60,13 @@ static int run(cel_ctx *ctx, void *arg)
         if (r >= 0)
                 r = cli_connect(ctx, bus);
         if (r >= 0 && j->is_call)
-                r = call(ctx, client, j, &result);
+                r = cel_rpc_call(ctx, client, &at_once, j->method, json_incref(j->args), &result);
         else if (r >= 0)
                 r = cel_rpc_cast(ctx, client, NULL, j->method, CEL_TAKE(j->args));
+        if (r == CEL_EUNROUTABLE && j->is_call) {
+                tell_that_it_waits(&j->target);
+                r = cel_rpc_call(ctx, client, NULL, j->method, json_incref(j->args), &result);
+        }
         if (r < 0)
                 print_error(ctx, j, r);
         else if (j->json)
@@ -106,7 +97,7 @@ static const cli_value arguments[] = {
                 {"namespace", 0, "NAME", CLI_TEXT(job, target.name_space), .help = "that the method is in"}, \
                 {"rpc-version", 0, "N.N", CLI_TEXT(job, target.version),                                     \
                  .help = "that the server has to understand"},                                               \
-                {CLI_FLAG_CONTEXT(job, context)}, {CLI_FLAG_TIMEOUT(job, timeout_ms)},                       \
+                {CLI_FLAG_CONTEXT(job, context)}, {CLI_FLAG_TIMEOUT(job, options.timeout_ms)},               \
         {                                                                                                    \
                 CLI_FLAG_JSON(job, json)                                                                     \
         }
@@ -119,7 +110,7 @@ static const cli_value cast_flags[] = {
         {0},
 };
 
-static const char *check(const void *arg)
+static const char *check_request_flags(const void *arg)
 {
         const job *j = arg;
 
@@ -136,12 +127,10 @@ static int request(const cli_verb *verb, int argc, char **argv)
         int status = cli_read_arguments(verb, argc, argv, &j);
 
         if (status < 0) {
-                cel_log_set_level(CEL_LOG_ERROR); /* what matters, this says itself */
-                j.options.timeout_ms = j.timeout_ms;
                 j.options.context = j.context;
                 j.options.fanout = j.fanout ? CEL_YES : CEL_UNDECIDED;
                 j.options.mandatory = j.is_call ? CEL_UNDECIDED : CEL_YES; /* what nobody gets is not sent */
-                status = cli_main(NULL, run, &j);
+                status = cli_main(CLI_STACK_USUAL, call_or_cast, &j);
         }
         json_decref(j.args);
         json_decref(j.context);
@@ -162,7 +151,7 @@ const cli_verb cli_call = {
                                           {"one server, and not for long",
                                            "celadon call --topic echo --server s1 --timeout 5s version"},
                                           {0}},
-        .check = check,
+        .check = check_request_flags,
         .run = request,
 };
 
@@ -179,6 +168,6 @@ const cli_verb cli_cast = {
         .examples = (const cli_example[]){{"all servers of a topic",
                                            "celadon cast --topic echo --fanout note '{\"text\": \"hello\"}'"},
                                           {0}},
-        .check = check,
+        .check = check_request_flags,
         .run = request,
 };

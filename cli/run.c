@@ -6,6 +6,8 @@
 #include <celadon/celadon.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdarg.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -18,7 +20,7 @@ typedef struct program {
 
 enum { TERMINATED = 128 + SIGTERM }; /* as shells show it */
 
-static int run(cel_ctx *ctx, void *arg)
+static int run_until_interrupted(cel_ctx *ctx, void *arg)
 {
         static const int interrupt[] = {SIGINT, 0};
         program *p = arg;
@@ -42,15 +44,17 @@ static void end_by(int signal_number)
         raise(signal_number);
 }
 
-int cli_main(const cel_runtime_options *options, cel_task_fn fn, void *arg)
+int cli_main(size_t stack_bytes, cel_task_fn fn, void *arg)
 {
         program p = {.fn = fn, .arg = arg};
         sigset_t interrupt;
 
+        cel_log_set_level(CEL_LOG_ERROR);
         sigemptyset(&interrupt);
         sigaddset(&interrupt, SIGINT);
         pthread_sigmask(SIG_BLOCK, &interrupt, &p.mask); /* until somebody notes that it came */
-        int status = cel_main_with(options, run, &p);
+        int status =
+                cel_main_with(&(cel_runtime_options){.stack_bytes = stack_bytes}, run_until_interrupted, &p);
         pthread_sigmask(SIG_SETMASK, &p.mask, NULL);
 
         if (p.interrupted) {
@@ -87,6 +91,21 @@ void cli_wait_for_end(cel_ctx *ctx, cel_future *enough)
         cel_scope_close(ctx, scope);
 }
 
+int cli_run_tasks(cel_ctx *ctx, const char *name, size_t n, cel_task_fn fn, void *arg)
+{
+        cel_scope *scope;
+        int r = cel_scope_open(ctx, CEL_SCOPE_FAIL_FAST, &scope);
+
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n && r >= 0; i++)
+                r = cel_spawn(ctx, scope, name, fn, arg, NULL);
+        if (r < 0)
+                cel_scope_cancel(scope);
+        int closed = cel_scope_close(ctx, scope);
+        return r < 0 ? r : closed;
+}
+
 int cli_connect(cel_ctx *ctx, cel_transport *bus)
 {
         enum { CONNECT_MS = 10000 };
@@ -106,14 +125,27 @@ int cli_connect(cel_ctx *ctx, cel_transport *bus)
 
 const char *cli_default_bus;
 
+void cli_say(const cli_verb *verb, const char *format, ...)
+{
+        char *text;
+        va_list arguments;
+
+        va_start(arguments, format);
+        if (vasprintf(&text, format, arguments) < 0)
+                text = NULL;
+        va_end(arguments);
+        fprintf(stderr, "celadon %s: %s\n", verb->name, text ? text : "out of memory"); /* in one piece */
+        free(text);
+}
+
 void cli_say_error(const cel_ctx *ctx, const cli_verb *verb, int r)
 {
         if (r == CEL_ECANCELED)
                 return;
-        fprintf(stderr, "celadon %s: %s\n", verb->name, cel_ctx_error_text(ctx, r));
+        cli_say(verb, "%s", cel_ctx_error_text(ctx, r));
         if (cli_default_bus && r != CEL_EINVAL)
-                fprintf(stderr, "celadon %s: the bus is %s, since neither --url nor CELADON_URL says which\n",
-                        verb->name, cli_default_bus);
+                cli_say(verb, "the bus is %s, since neither --url nor CELADON_URL says which",
+                        cli_default_bus);
 }
 
 int cli_status_of(int r)

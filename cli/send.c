@@ -82,8 +82,7 @@ static bool read_message(const cli_verb *verb, job *j)
         }
         int r = j->text ? bridge_sample_init(&j->sample, j->text, n, why) : CEL_ENOMEM;
         if (r < 0)
-                fprintf(stderr, "celadon %s: %s: %s\n", verb->name,
-                        j->message_path ? j->message_path : "the message",
+                cli_say(verb, "%s: %s", j->message_path ? j->message_path : "the message",
                         r == CEL_EINVAL ? why : cel_error_text(r));
         return r >= 0;
 }
@@ -102,8 +101,7 @@ static bool have_one_source(const bridge_config *config)
 static const bridge_route_config *find_route(const cli_verb *verb, const job *j)
 {
         if (!j->route_name && !have_one_source(j->config)) {
-                fprintf(stderr, "celadon %s: %s has %zu routes: which --route?\n", verb->name, j->config_path,
-                        j->config->routes_n);
+                cli_say(verb, "%s has %zu routes: which --route?", j->config_path, j->config->routes_n);
                 return NULL;
         }
         if (!cli_has_route(verb, j->config_path, j->config, j->route_name))
@@ -120,8 +118,8 @@ static bool find_broker(const cli_verb *verb, job *j, const bridge_transport_con
                 if (!j->broker || strcmp(transport->brokers[i].name, j->broker) == 0)
                         j->broker_url = transport->brokers[i].url;
         if (!j->broker_url)
-                fprintf(stderr, "celadon %s: the route has no broker \"%s\"; its first one is \"%s\"\n",
-                        verb->name, j->broker, transport->brokers[0].name);
+                cli_say(verb, "the route has no broker \"%s\"; its first one is \"%s\"", j->broker,
+                        transport->brokers[0].name);
         return j->broker_url != NULL;
 }
 
@@ -145,8 +143,7 @@ static bool find_address(const cli_verb *verb, job *j)
                                   &j->address, why, sizeof(why));
         json_decref(body);
         if (r < 0)
-                fprintf(stderr, "celadon %s: route \"%s\": %s (--routing-key)\n", verb->name, route->name,
-                        why);
+                cli_say(verb, "route \"%s\": %s (--routing-key)", route->name, why);
         return r >= 0;
 }
 
@@ -154,64 +151,43 @@ static bool find_address(const cli_verb *verb, job *j)
 static void tell_if_unwanted(const cli_verb *verb, const job *j)
 {
         const bridge_question question = {.route = j->route_name};
-        cel_message message = j->sample.message;
 
-        message.exchange = j->address.exchange;
-        message.routing_key = j->address.routing_key;
-        if (bridge_explain(j->config, &message, &question, NULL, NULL) == 0)
-                fprintf(stderr,
-                        "celadon %s: route \"%s\" will not send this event on; bridge explain says why\n",
-                        verb->name, j->route->name);
+        if (j->route && bridge_explain(j->config, &j->sample.message, &question, NULL, NULL) == 0)
+                cli_say(verb, "route \"%s\" will not send this event on; bridge explain says why",
+                        j->route->name);
 }
 
 /* --- Sending ---------------------------------------------------------------------------------- */
 
-/* A queue that is there is used as it is. */
-static int declare_queue(cel_ctx *ctx, cel_transport *bus, const char *name)
+static int publish_message(cel_ctx *ctx, void *arg)
 {
-        cel_queue_state state;
-        int r = cel_transport_inspect_queue(ctx, bus, name, &state);
-
-        return r == CEL_ENOTFOUND
-                       ? cel_transport_declare_queue(ctx, bus, &(cel_queue){.name = name, .durable = true})
-                       : r;
-}
-
-static int send_it(cel_ctx *ctx, cel_transport *bus, const job *j)
-{
+        job *j = arg;
+        cel_auto(cel_transport) *bus = NULL;
+        const cel_queue queue = {.name = j->address.routing_key, .durable = true};
         cel_message message = j->sample.message;
+        CEL_WITHIN_MS(ctx, j->timeout_ms);
 
-        message.exchange = j->address.exchange;
-        message.routing_key = j->address.routing_key;
         message.delivery_mode = 2;
         message.queue = NULL;
         if (!message.content_type)
                 message.content_type = "application/json";
-        return cel_publish(ctx, bus, &message, CEL_PUBLISH_MANDATORY);
-}
-
-static int run(cel_ctx *ctx, void *arg)
-{
-        job *j = arg;
-        cel_auto(cel_transport) *bus = NULL;
-        CEL_WITHIN_MS(ctx, j->timeout_ms);
         int r = cel_transport_open(ctx, j->broker_url, &bus);
-
         if (r >= 0)
                 r = cli_connect(ctx, bus);
-        if (r >= 0 && j->declare && !*j->address.exchange)
-                r = declare_queue(ctx, bus, j->address.routing_key);
+        if (r >= 0 && j->declare && !*j->address.exchange) { /* a queue that is there is used as it is */
+                r = cel_transport_inspect_queue(ctx, bus, queue.name, &(cel_queue_state){0});
+                if (r == CEL_ENOTFOUND)
+                        r = cel_transport_declare_queue(ctx, bus, &queue);
+        }
         if (r >= 0)
-                r = send_it(ctx, bus, j);
+                r = cel_publish(ctx, bus, &message, CEL_PUBLISH_MANDATORY);
         if (r == CEL_EUNROUTABLE && !*j->address.exchange)
-                fprintf(stderr,
-                        "celadon bridge send: there is no queue \"%s\": whoever owns it declares it, or "
-                        "--declare does\n",
+                cli_say(&cli_bridge_send,
+                        "there is no queue \"%s\": whoever owns it declares it, or --declare does",
                         j->address.routing_key);
         else if (r == CEL_EUNROUTABLE || r == CEL_ENOTFOUND) /* the exchange is not there either */
-                fprintf(stderr,
-                        "celadon bridge send: no queue takes what is sent to \"%s\" with \"%s\": has the "
-                        "bridge ever run?\n",
+                cli_say(&cli_bridge_send,
+                        "no queue takes what is sent to \"%s\" with \"%s\": has the bridge ever run?",
                         j->address.exchange, j->address.routing_key);
         else if (r < 0)
                 cli_say_error(ctx, &cli_bridge_send, r);
@@ -249,7 +225,7 @@ static const cli_value flags[] = {
         {0},
 };
 
-static const char *check(const void *arg)
+static const char *check_send_flags(const void *arg)
 {
         const job *j = arg;
 
@@ -275,15 +251,15 @@ static int send_message(const cli_verb *verb, int argc, char **argv)
         }
         if (j.config_path && bridge_config_load(j.config_path, cli_print_config_error, NULL, &j.config) < 0)
                 return CLI_CONFIG;
-        cel_log_set_level(CEL_LOG_ERROR);
         if (j.config)
                 j.route = find_route(verb, &j);
         status = CLI_USAGE;
         if ((j.route || j.url) && read_message(verb, &j)) {
                 if (find_address(verb, &j)) {
-                        if (j.route)
-                                tell_if_unwanted(verb, &j);
-                        status = cli_main(NULL, run, &j);
+                        j.sample.message.exchange = j.address.exchange;
+                        j.sample.message.routing_key = j.address.routing_key;
+                        tell_if_unwanted(verb, &j);
+                        status = cli_main(CLI_STACK_USUAL, publish_message, &j);
                 }
                 bridge_sample_fini(&j.sample);
         }
@@ -307,6 +283,6 @@ const cli_verb cli_bridge_send = {
         .examples = (const cli_example[]){{"does anything arrive at the API?",
                                            "celadon bridge send bridge.yaml '{\"order\": 17}'"},
                                           {0}},
-        .check = check,
+        .check = check_send_flags,
         .run = send_message,
 };

@@ -99,10 +99,8 @@ static bool load_file(const cli_verb *verb, settings_file *file)
         if (!*file->path || access(file->path, file->is_private ? F_OK : R_OK) < 0)
                 return true;
         if (!cli_read_file(verb, file->path, FILE_BYTES_MAX, &text, &n)) {
-                fprintf(stderr,
-                        "celadon %s: defaults for flags come from there: it must be a file that you can "
-                        "read, or not be there\n",
-                        verb->name);
+                cli_say(verb, "defaults for flags come from there: it must be a file that you can "
+                              "read, or not be there");
                 return false;
         }
         if (is_silent(text))

@@ -8,7 +8,6 @@
 #include "bridge/inspect/tap.h"
 #include <celadon/celadon.h>
 
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -66,7 +65,7 @@ static int print(cel_ctx *ctx, const cel_notification *notification, void *arg)
         if (r < 0)
                 return r;
         if (t->job->json)
-                cli_print_json(stdout, json_incref(json));
+                cli_put_json(stdout, json, JSON_COMPACT);
         else
                 print_line(t->name, &message, json);
         json_decref(json);
@@ -124,11 +123,12 @@ static int open_all(cel_ctx *ctx, job *j)
         return j->taps_n > 0 ? 0 : failed < 0 ? failed : r;
 }
 
-static int run(cel_ctx *ctx, void *arg)
+static int tap_until_enough(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
-        int r = open_all(ctx, j);
 
+        cel_log_set_level(CEL_LOG_WARN);
+        int r = open_all(ctx, j);
         if (j->taps_n > 0) {
                 fputs("listening\n", stderr);
                 cli_wait_for_end(ctx, j->enough);
@@ -159,7 +159,6 @@ static int tail(const cli_verb *verb, int argc, char **argv)
         if (bridge_config_load(j.path, cli_print_config_error, NULL, &j.config) < 0)
                 return CLI_CONFIG;
         j.json |= !isatty(STDOUT_FILENO);
-        cel_log_set_level(CEL_LOG_WARN);
         size_t n = 0;
         for (size_t i = 0; i < j.config->routes_n; i++)
                 n += j.config->routes[i].from.transport->brokers_n;
@@ -168,7 +167,7 @@ static int tail(const cli_verb *verb, int argc, char **argv)
         if (!cli_has_route(verb, j.path, j.config, j.route_name))
                 status = CLI_USAGE;
         else if (j.taps && j.buses && cel_future_new(&j.enough) >= 0)
-                status = cli_main(NULL, run, &j);
+                status = cli_main(CLI_STACK_USUAL, tap_until_enough, &j);
         else
                 status = CLI_TRANSPORT;
         cel_future_unref(j.enough);

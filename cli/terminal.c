@@ -119,6 +119,16 @@ void cli_table_add(cli_table *table, const char *format, ...)
         va_end(arguments);
 }
 
+void cli_table_add_heads(cli_table *table, const char *heads)
+{
+        for (; *heads; table->columns++) {
+                int n = (int)strcspn(heads, " ");
+
+                cli_table_add(table, "%.*s", n, heads);
+                heads += n + (heads[n] == ' ');
+        }
+}
+
 /* Characters, not bytes. */
 static int width_of(const char *text)
 {
@@ -129,7 +139,7 @@ static int width_of(const char *text)
         return n;
 }
 
-/* A column whose head begins with ">" has numbers, which stand to the right. */
+/* Numbers stand to the right. */
 void cli_table_print(cli_table *table, FILE *out)
 {
         int widths[CLI_COLUMNS_MAX] = {0};

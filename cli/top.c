@@ -182,23 +182,7 @@ static void print_head(FILE *out, const job *j, const json_t *now, int64_t ms)
         print_states(out, now);
 }
 
-/* Columns that only one kind of routes has. They are left out where no route of that kind is shown, or they would not fit a usual terminal. */
-static const char *const event_heads[] = {">WAIT", ">OLDEST", ">PARKED", ">DEAD", ">UNMATCHED", NULL};
-static const char *const request_heads[] = {">2XX", ">4XX", ">5XX", NULL};
-
-static void add_heads(cli_table *table, const char *const *heads)
-{
-        for (; *heads; heads++) {
-                cli_table_add(table, "%s", *heads);
-                table->columns++;
-        }
-}
-
-static void add_blanks(cli_table *table, const char *const *heads)
-{
-        for (; *heads; heads++)
-                cli_table_add(table, "%s", "");
-}
+enum { EVENT_COLUMNS = 5 }; /* that add_event_cells() fills */
 
 static void add_event_cells(cli_table *table, const json_t *route)
 {
@@ -210,29 +194,21 @@ static void add_event_cells(cli_table *table, const json_t *route)
                 cli_table_add(table, "%" JSON_INTEGER_FORMAT, number(route, numbers[i]));
 }
 
-static void add_request_cells(cli_table *table, const json_t *route, const json_t *old)
-{
-        static const char *const kinds[] = {"2xx", "4xx", "5xx"};
-
-        for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++)
-                cli_table_add(table, "%s", share_of(route, old, kinds[i]).text);
-}
-
 static void print_routes(FILE *out, const json_t *now, const json_t *before, int64_t ms)
 {
-        static const char *const heads[] = {"ROUTE",  "STATE", ">IN/s", ">OK/s",
-                                            ">BAD/s", ">P99",  ">BUSY", NULL};
+        static const char *const kinds[] = {"2xx", "4xx", "5xx"};
         const json_t *all = json_object_get(now, "routes");
         size_t n = json_array_size(all), from_http = 0;
         cli_table table = {0};
 
         for (size_t i = 0; i < n; i++)
                 from_http += is_from_http(json_array_get(all, i));
-        add_heads(&table, heads);
+        cli_table_add_heads(&table, "ROUTE STATE >IN/s >OK/s >BAD/s >P99 >BUSY");
+        /* Columns of one kind of routes are left out where no such route is shown, or they would not fit a usual terminal. */
         if (from_http < n || n == 0)
-                add_heads(&table, event_heads);
+                cli_table_add_heads(&table, ">WAIT >OLDEST >PARKED >DEAD >UNMATCHED");
         if (from_http > 0)
-                add_heads(&table, request_heads);
+                cli_table_add_heads(&table, ">2XX >4XX >5XX");
         for (size_t i = 0; i < n; i++) {
                 const json_t *route = json_array_get(all, i);
                 const char *name = json_string_value(json_object_get(route, "name"));
@@ -247,12 +223,10 @@ static void print_routes(FILE *out, const json_t *now, const json_t *before, int
                 cli_table_add(&table, "%" JSON_INTEGER_FORMAT, number(route, "inflight"));
                 if (!is_from_http(route))
                         add_event_cells(&table, route);
-                else if (from_http < n)
-                        add_blanks(&table, event_heads);
-                if (is_from_http(route))
-                        add_request_cells(&table, route, old);
-                else if (from_http > 0)
-                        add_blanks(&table, request_heads);
+                for (size_t k = 0; is_from_http(route) && from_http < n && k < EVENT_COLUMNS; k++)
+                        cli_table_add(&table, "%s", "");
+                for (size_t k = 0; from_http > 0 && k < 3; k++) /* a route without answers has no shares */
+                        cli_table_add(&table, "%s", share_of(route, old, kinds[k]).text);
         }
         fputc('\n', out);
         cli_table_print(&table, out);
@@ -260,17 +234,13 @@ static void print_routes(FILE *out, const json_t *now, const json_t *before, int
 
 static void print_queues(FILE *out, const json_t *queues)
 {
-        cli_table table = {.columns = 4};
+        cli_table table = {0};
 
         if (json_array_size(queues) == 0)
                 return;
-        cli_table_add(&table, "QUEUE");
-        cli_table_add(&table, "FOR");
-        cli_table_add(&table, ">MESSAGES");
-        cli_table_add(&table, ">CONSUMERS");
+        cli_table_add_heads(&table, "QUEUE FOR >MESSAGES >CONSUMERS");
         for (size_t i = 0; i < json_array_size(queues); i++) {
                 const json_t *queue = json_array_get(queues, i);
-
                 const char *broker = json_string_value(json_object_get(queue, "broker"));
 
                 cli_table_add(&table, "%s%s%s", json_string_value(json_object_get(queue, "name")),
@@ -437,7 +407,7 @@ static int look_on(cel_ctx *ctx, job *j)
         return end;
 }
 
-static int run(cel_ctx *ctx, void *arg)
+static int watch_bridge(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
         bool live = !j->once && !j->json;
@@ -490,7 +460,6 @@ static const cli_value flags[] = {
 
 static int top(const cli_verb *verb, int argc, char **argv)
 {
-        const cel_runtime_options options = {.stack_bytes = 2 * 1024 * 1024}; /* for answers that nest */
         job j = {0};
         int status = cli_read_arguments(verb, argc, argv, &j);
 
@@ -507,9 +476,8 @@ static int top(const cli_verb *verb, int argc, char **argv)
         j.once |= j.ready;
         if (!j.json && !(cli_is_terminal(stdout) && isatty(STDIN_FILENO)))
                 j.once = true;
-        cel_log_set_level(CEL_LOG_ERROR);
         status = j.address
-                         ? cli_main(&options, run, &j)
+                         ? cli_main(CLI_STACK_LARGE, watch_bridge, &j)
                          : cli_refuse(verb, "%s has no admin endpoints: admin: {listen: \"127.0.0.1:9180\"}",
                                       j.config_path);
         json_decref(j.before);

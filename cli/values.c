@@ -47,25 +47,20 @@ static const char *choose(const cli_value *value, const char *text)
         return n == 0 ? text : NULL;
 }
 
-static const char *read_text(const cli_value *value, const char *text, const char **member)
+/* A text, or one more of a list. */
+static const char *read_text(const cli_value *value, const char *text, void *member)
 {
         const char *chosen = choose(value, text);
+        cli_list *list = value->kind == CLI_KIND_LIST ? member : NULL;
 
         if (!chosen)
                 return expected;
-        *member = chosen;
-        return NULL;
-}
-
-static const char *read_list(const cli_value *value, const char *text, cli_list *list)
-{
-        const char *chosen = choose(value, text);
-
-        if (!chosen)
-                return expected;
-        if (list->n == CLI_LIST_MAX)
+        if (list && list->n == CLI_LIST_MAX)
                 return "no more than 16 values";
-        list->texts[list->n++] = chosen;
+        if (list)
+                list->texts[list->n++] = chosen;
+        else
+                *(const char **)member = chosen;
         return NULL;
 }
 
@@ -173,23 +168,6 @@ const char *cli_read_http_url(const char *text, void *member)
         return NULL;
 }
 
-/* NAME=URL is that of one broker. */
-const char *cli_read_management(const char *text, void *look_options)
-{
-        bridge_look_options *options = look_options;
-        const char *url = text + strcspn(text, "=:"), *ignored;
-        size_t n = 0;
-
-        if (*url != '=' || url == text)
-                return cli_read_http_url(text, &options->management);
-        while (options->managements[n])
-                n++;
-        if (n == BRIDGE_MANAGEMENTS_MAX)
-                return "no more than 64 brokers";
-        options->managements[n] = text;
-        return cli_read_http_url(url + 1, &ignored);
-}
-
 const char *cli_read_value(const cli_value *value, const char *text, void *job)
 {
         void *member = (char *)job + value->offset;
@@ -202,9 +180,8 @@ const char *cli_read_value(const cli_value *value, const char *text, void *job)
                 return NULL;
         case CLI_KIND_TEXT:
         case CLI_KIND_FILE:
-                return read_text(value, text, member);
         case CLI_KIND_LIST:
-                return read_list(value, text, member);
+                return read_text(value, text, member);
         case CLI_KIND_NUMBER:
                 return read_number(value, text, member);
         case CLI_KIND_TIME:

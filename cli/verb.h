@@ -99,18 +99,9 @@ typedef struct cli_value {
         "count", 'n', "N", CLI_NUMBER(type, member, 1, LONG_MAX), .help = "end after this many"
 #define CLI_FLAG_JSON(type, member) \
         "json", 'j', NULL, CLI_SWITCH(type, member), .help = "print JSON, one object a line"
-#define CLI_FLAG_MANAGEMENT(type, member)                                                    \
-        "management", 'm', "URL", CLI_OWN(type, member, cli_read_http_url), .setting = true, \
-                                                                            .help = CLI_MANAGEMENT_IS
 #define CLI_MANAGEMENT_IS                                                                                           \
         "RabbitMQ's management API, http://user:password@host:15672, which tells more than AMQP; without user and " \
         "password, those of the transport"
-/* Of a look at all brokers of a configuration; `member` is a bridge_look_options. */
-#define CLI_FLAG_MANAGEMENTS(type, member)                                    \
-        "management", 'm', "URL", CLI_OWN(type, member, cli_read_management), \
-                .setting = true,                                              \
-                .help = CLI_MANAGEMENT_IS                                     \
-                ". NAME=URL is that of one broker among several, and may come several times"
 #define CLI_FLAG_QUIET(type, member, what) "quiet", 'q', NULL, CLI_SWITCH(type, member), .help = (what)
 #define CLI_FLAG_ROUTE(type, member, what) "route", 'r', "NAME", CLI_TEXT(type, member), .help = (what)
 
@@ -130,9 +121,8 @@ typedef struct cli_value {
                         "it; " CLI_JSON_SOURCES,                                                 \
                 CLI_FILE(type, member)
 
-/* Readers of flags for URLs of HTTP servers. */
+/* The reader of a flag for the URL of an HTTP server. */
 const char *cli_read_http_url(const char *text, void *member);
-const char *cli_read_management(const char *text, void *look_options);
 
 /* The meaning of exit statuses for a verb; NULL: it has no such. Success and a wrong command line are there for all. */
 #define CLI_USUAL "" /* what it means everywhere */
@@ -206,12 +196,16 @@ void cli_print_help(FILE *out, const cli_verb *verb);
 /* How it may be called: "celadon call [FLAGS] METHOD [ARGS]"; `between` is printed between two ways. */
 void cli_print_synopsis(FILE *out, const cli_verb *verb, const char *between);
 
-/* A value as texts for two columns: "-u, --url URL", and what that is. An argument's name is all there is to its left one. */
-enum { CLI_LEFT_BYTES = 64, CLI_RIGHT_BYTES = 1024, CLI_STATUS_BYTES = 8 };
-void cli_describe(const cli_value *value, char left[CLI_LEFT_BYTES], char right[CLI_RIGHT_BYTES]);
+/* Headings, and rows of two columns below them, as --help or the manual has them. On a terminal, the second column begins at `indent`. */
+typedef struct cli_layout {
+        void (*heading)(FILE *out, const char *text);
+        void (*row)(FILE *out, int indent, const char *left, const char *right);
+} cli_layout;
 
-/* The verb's next exit status and what it means; `place` begins at 0. Returns whether there is one. */
-bool cli_next_end(const cli_verb *verb, unsigned *place, char status[CLI_STATUS_BYTES],
-                  const char **ret_means);
+enum { CLI_SENTENCES_BYTES = 1024 };
+
+/* List the verb's own verbs, its arguments and its flags; and its exit statuses. */
+void cli_print_words(FILE *out, const cli_verb *verb, const cli_layout *layout);
+void cli_print_ends(FILE *out, const cli_verb *verb, const cli_layout *layout);
 
 #endif

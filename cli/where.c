@@ -51,17 +51,6 @@ static void print_meaning(const char *word)
                         fputs(meanings[i][1], stdout);
 }
 
-/* A bridge was through with it. */
-static void print_settled(const json_t *event)
-{
-        json_int_t status = json_integer_value(json_object_get(event, "status"));
-
-        print_meaning(text(event, "outcome"));
-        if (status > 0)
-                printf(" with %" JSON_INTEGER_FORMAT, status);
-        put(event, " at ", "since");
-}
-
 static void print_held(const json_t *event)
 {
         json_int_t attempts = json_integer_value(json_object_get(event, "attempts"));
@@ -82,14 +71,19 @@ static void print_event(const json_t *event)
 {
         const char *nobody = strcmp(text(event, "place"), "fetched") == 0 ? "routes that share a source"
                                                                           : "a route that is gone";
+        json_int_t status = json_integer_value(json_object_get(event, "status"));
 
         fputs(cli_style(stdout, CLI_BOLD), stdout);
         cli_print_foreign(stdout, "%s", *text(event, "route") ? text(event, "route") : nobody);
         printf("%s: ", cli_style(stdout, CLI_PLAIN));
-        if (strcmp(text(event, "place"), "settled") == 0)
-                print_settled(event);
-        else
+        if (strcmp(text(event, "place"), "settled") == 0) { /* a bridge was through with it */
+                print_meaning(text(event, "outcome"));
+                if (status > 0)
+                        printf(" with %" JSON_INTEGER_FORMAT, status);
+                put(event, " at ", "since");
+        } else {
                 print_held(event);
+        }
         put(event, "; key=", "key");
         putchar('\n');
 }
@@ -142,9 +136,9 @@ static void print_all(const job *j)
                         print_waiting(item);
         }
         if (j->where.unseen > 0)
-                fprintf(stderr,
-                        "celadon bridge where: %" PRIu64 " dead letters and parked events were not looked "
-                        "at: of each queue, the first 10000 are, if the broker hands them out\n",
+                cli_say(&cli_bridge_where,
+                        "%" PRIu64 " dead letters and parked events were not looked "
+                        "at: of each queue, the first 10000 are, if the broker hands them out",
                         j->where.unseen);
 }
 
@@ -158,9 +152,9 @@ static void ask_bridge(cel_ctx *ctx, job *j)
         int r = 0;
 
         if (!j->config->admin.listen) {
-                fprintf(stderr,
-                        "celadon bridge where: %s has no admin endpoints to ask a running bridge: admin: "
-                        "{listen: \"127.0.0.1:9180\"}\n",
+                cli_say(&cli_bridge_where,
+                        "%s has no admin endpoints to ask a running bridge: admin: "
+                        "{listen: \"127.0.0.1:9180\"}",
                         j->path);
                 return;
         }
@@ -175,7 +169,7 @@ static void ask_bridge(cel_ctx *ctx, job *j)
         json_decref(events);
 }
 
-static int run(cel_ctx *ctx, void *arg)
+static int find_event(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
 
@@ -202,7 +196,6 @@ static const cli_value flags[] = {{CLI_FLAG_JSON(job, json)}, {0}};
 
 static int where(const cli_verb *verb, int argc, char **argv)
 {
-        const cel_runtime_options options = {.stack_bytes = 2 * 1024 * 1024}; /* for answers that nest */
         job j = {0};
         int status = cli_read_arguments(verb, argc, argv, &j);
 
@@ -211,8 +204,7 @@ static int where(const cli_verb *verb, int argc, char **argv)
         if (bridge_config_load(j.path, cli_print_config_error, NULL, &j.config) < 0)
                 return CLI_CONFIG;
         j.where = (bridge_where){.id = j.id, .found = json_array(), .waiting = json_array()};
-        cel_log_set_level(CEL_LOG_ERROR);
-        status = cli_main(&options, run, &j);
+        status = cli_main(CLI_STACK_LARGE, find_event, &j);
         json_decref(j.where.found);
         json_decref(j.where.waiting);
         bridge_config_free(j.config);
