@@ -108,7 +108,7 @@ static place *place_of(const cel__seen *s, uint64_t number)
         return number > 0 && p->number == number ? p : NULL;
 }
 
-static place *find(const cel__seen *s, const char *id)
+static place *find_place(const cel__seen *s, const char *id)
 {
         uint64_t hash[2];
 
@@ -124,14 +124,14 @@ static place *find(const cel__seen *s, const char *id)
 
 bool cel__seen_has(const cel__seen *s, const char *id, cel_time now)
 {
-        const place *p = find(s, id);
+        const place *p = find_place(s, id);
 
         return p && now.ns - p->at_ns <= s->ns_max;
 }
 
 void cel__seen_remove(cel__seen *s, const char *id)
 {
-        place *p = find(s, id);
+        place *p = find_place(s, id);
 
         if (p)
                 p->hash[0] = ~p->hash[0]; /* nobody's, but its chain goes on */

@@ -16,32 +16,25 @@ static bool leads_to(const cel__http_origin *origin, const cel__http_transfer *t
                memcmp(origin->text, transfer->origin.text, origin->n) == 0;
 }
 
-static cel__http_origin *find(cel_http_client *client, const cel__http_transfer *transfer)
-{
-        cel__list_for_each (node, &client->origins) {
-                cel__http_origin *origin = cel__container(node, cel__http_origin, node);
-
-                if (leads_to(origin, transfer))
-                        return origin;
-        }
-        return NULL;
-}
-
 cel__http_origin *cel__http_origin_get(cel_http_client *client, const cel__http_transfer *transfer)
 {
-        cel__http_origin *origin = find(client, transfer);
+        cel__list_for_each (node, &client->origins) {
+                cel__http_origin *known = cel__container(node, cel__http_origin, node);
 
-        if (!origin) {
-                origin = calloc(1, sizeof(*origin) + transfer->origin.n);
-                if (!origin)
-                        return NULL;
-                origin->https = transfer->url.https;
-                origin->n = transfer->origin.n;
-                memcpy(origin->text, transfer->origin.text, origin->n);
-                cel__list_init(&origin->line);
-                cel__list_append(&client->origins, &origin->node);
+                if (leads_to(known, transfer)) {
+                        known->connections_n++;
+                        return known;
+                }
         }
-        origin->connections_n++;
+        cel__http_origin *origin = calloc(1, sizeof(*origin) + transfer->origin.n);
+        if (!origin)
+                return NULL;
+        origin->connections_n = 1;
+        origin->https = transfer->url.https;
+        origin->n = transfer->origin.n;
+        memcpy(origin->text, transfer->origin.text, origin->n);
+        cel__list_init(&origin->line);
+        cel__list_append(&client->origins, &origin->node);
         return origin;
 }
 
@@ -150,14 +143,6 @@ static bool start_next(cel_http_client *client)
         return true;
 }
 
-/* Read on where that was put off: the oldest first. */
-static void go_on(cel_http_client *client)
-{
-        client->held_up = false;
-        cel__list_for_each (node, &client->connections[CEL__HTTP_BUSY])
-                cel__http_connection_go_on(connection_from_node(node));
-}
-
 static void on_free_memory(cel__memory_waiter *waiter)
 {
         cel__http_client_attend(cel__container(waiter, cel_http_client, for_memory));
@@ -189,8 +174,11 @@ static void pump(cel__deferred *deferred)
 
         while (!cel__list_empty(dead))
                 cel__http_connection_free(connection_from_node(dead->next));
-        if (client->held_up)
-                go_on(client);
+        if (client->held_up) { /* read on where that was put off: the oldest first */
+                client->held_up = false;
+                cel__list_for_each (node, &client->connections[CEL__HTTP_BUSY])
+                        cel__http_connection_go_on(connection_from_node(node));
+        }
         while (start_next(client))
                 ;
         if (client->makes_room)
@@ -200,8 +188,15 @@ static void pump(cel__deferred *deferred)
 
 /* --- Life ------------------------------------------------------------------------------------- */
 
-void cel__http_client_init(cel_http_client *client, cel_ctx *ctx)
+int cel_http_client_open(cel_ctx *ctx, const cel_http_client_options *options, cel_http_client **ret_client)
 {
+        static const cel_http_client_options defaults;
+
+        if (!ctx->loop)
+                cel__misuse("thread ctx \"%s\" opened an HTTP client, which needs a task's loop", ctx->name);
+        cel_http_client *client = calloc(1, sizeof(*client));
+        if (!client)
+                return CEL_ENOMEM;
         client->runtime = ctx->runtime;
         client->loop = ctx->loop;
         client->pump.run = pump;
@@ -211,10 +206,19 @@ void cel__http_client_init(cel_http_client *client, cel_ctx *ctx)
         for (size_t i = 0; i < CEL__HTTP_STATES; i++)
                 cel__list_init(&client->connections[i]);
         cel__list_init(&client->origins);
+        int r = cel__http_options_copy(ctx, options ? options : &defaults, client);
+        if (r < 0) {
+                cel_http_client_free(client);
+                return r;
+        }
+        *ret_client = client;
+        return 0;
 }
 
-static void destroy(cel_http_client *client)
+static void destroy_client(cel__deferred *deferred)
 {
+        cel_http_client *client = cel__container(deferred, cel_http_client, pump);
+
         for (size_t i = 0; i < CEL__HTTP_STATES; i++)
                 while (!cel__list_empty(&client->connections[i]))
                         cel__http_connection_free(connection_from_node(client->connections[i].next));
@@ -224,21 +228,21 @@ static void destroy(cel_http_client *client)
         free(client);
 }
 
-static void destroy_later(cel__deferred *deferred)
+/* A task leaves it to the hub: closing TLS connections is not for a task's stack. */
+cel_http_client *cel_http_client_free(cel_http_client *client)
 {
-        destroy(cel__container(deferred, cel_http_client, pump));
-}
-
-void cel__http_client_destroy(cel_http_client *client)
-{
+        if (!client)
+                return NULL;
+        if (client->transfers_n > 0)
+                cel__misuse("an HTTP client was freed while %u requests were under way", client->transfers_n);
         cel_assert(cel__list_empty(&client->queued));
         /* The limit may be gone before these connections are. */
         cel__list_for_each (node, &client->connections[CEL__HTTP_IDLE])
                 cel__memory_unkeep(client->memory, &connection_from_node(node)->spare);
-        if (!client->loop->running) {
-                destroy(client);
-                return;
-        }
-        client->pump.run = destroy_later; /* closing TLS connections is not for a task's stack */
-        cel__http_client_attend(client);
+        client->pump.run = destroy_client;
+        if (client->loop->running)
+                cel__http_client_attend(client);
+        else
+                destroy_client(&client->pump);
+        return NULL;
 }

@@ -15,7 +15,6 @@
 #include "http/http.h"
 #include "rt/runtime.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -82,14 +81,6 @@ void cel__http_connection_enter(cel__http_connection *connection, cel__http_stat
 
 /* --- The request ------------------------------------------------------------------------------ */
 
-/* There may be credentials in it. */
-static void wipe_out(cel__http_connection *connection)
-{
-        if (connection->out)
-                explicit_bzero(connection->out, connection->out_capacity);
-        free(connection->out);
-}
-
 static int reserve_out(cel__http_connection *connection, size_t bytes)
 {
         size_t capacity = OUT_BYTES_MIN;
@@ -101,7 +92,7 @@ static int reserve_out(cel__http_connection *connection, size_t bytes)
         char *out = malloc(capacity);
         if (!out)
                 return CEL_ENOMEM;
-        wipe_out(connection);
+        cel__http_wipe(connection->out, connection->out_capacity);
         connection->out = out;
         connection->out_capacity = capacity;
         return 0;
@@ -265,8 +256,8 @@ static void finish(cel__http_connection *connection, int r)
         cel__http_connection_enter(connection, CEL__HTTP_IDLE);
 }
 
-/* Take what receive() has returned. Returns whether the response goes on; if not, the connection may be gone. */
-static bool take(cel__http_connection *connection, const char *bytes, ssize_t n)
+/* Take what reading has returned. Returns whether the response goes on; if not, the connection may be gone. */
+static bool take_read_bytes(cel__http_connection *connection, const char *bytes, ssize_t n)
 {
         cel__http_transfer *transfer = connection->transfer;
         cel_http_timings *timings = transfer->request->timings;
@@ -284,13 +275,6 @@ static bool take(cel__http_connection *connection, const char *bytes, ssize_t n)
         return r == 0;
 }
 
-/* Take no more of what the server sends, until cel__http_connection_go_on(). */
-static void hold_up(cel__http_connection *connection)
-{
-        connection->held_up = connection->client->held_up = true;
-        send_on(connection);
-}
-
 static void read_on(cel__http_connection *connection)
 {
         cel__memory_waiter *waiter = &connection->client->for_memory;
@@ -304,7 +288,8 @@ static void read_on(cel__http_connection *connection)
                         cel__http_client_attend(connection->client); /* in the loop's next turn */
                 if (i == PIECES_MAX ||
                     !cel__http_response_has_room(connection->transfer->response, sizeof(bytes), waiter)) {
-                        hold_up(connection);
+                        connection->held_up = connection->client->held_up = true;
+                        send_on(connection); /* which asks for no more to read, until cel__http_connection_go_on() */
                         return;
                 }
                 ssize_t n = stream->ops->try_read(stream, bytes, sizeof(bytes), &needs);
@@ -314,7 +299,7 @@ static void read_on(cel__http_connection *connection)
                 if (n == CEL_EAGAIN)
                         return;
                 /* Further bytes make it readable again, unless TLS has them already. */
-                more = take(connection, bytes, n) && (connection->https || n == sizeof(bytes));
+                more = take_read_bytes(connection, bytes, n) && (connection->https || n == sizeof(bytes));
         }
 }
 
@@ -434,7 +419,7 @@ cel__http_connection *cel__http_connection_free(cel__http_connection *connection
         if (stream && connection->https)
                 stream->ops->try_shutdown(stream, &needs); /* TLS says goodbye */
         cel__stream_free(stream);
-        wipe_out(connection);
+        cel__http_wipe(connection->out, connection->out_capacity);
         cel__http_origin_put(connection->origin);
         free(connection);
         return NULL;

@@ -171,8 +171,7 @@ static int open_tunnel(cel_ctx *ctx, cel__http_connection *connection)
                 return CEL_ENOMEM;
         }
         int r = send_all(ctx, connection->stream, request);
-        explicit_bzero(request, strlen(request));
-        free(request);
+        cel__http_wipe(request, strlen(request));
         if (r >= 0)
                 r = read_answer(ctx, connection->stream, answer);
         if (r == CEL_ETIMEDOUT)

@@ -6,9 +6,6 @@
 #include "base/digits.h"
 #include "http/http.h"
 
-#include <inttypes.h>
-#include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 

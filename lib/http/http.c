@@ -5,56 +5,10 @@
  * nothing of the caller's is copied but what is sent first, and nothing refers to it any more when the call returns. */
 #include "http/http.h"
 #include "base/assert.h"
-#include "rt/runtime.h"
-#include "rt/task.h"
 
-#include <string.h>
+#include <stdio.h>
 
 enum { AUTHORITY_BYTES_MAX = 128 }; /* of a URL, in error texts */
-
-/* --- Client ----------------------------------------------------------------------------------- */
-
-int cel_http_client_open(cel_ctx *ctx, const cel_http_client_options *options, cel_http_client **ret_client)
-{
-        static const cel_http_client_options defaults;
-        const cel_http_client_options *o = options ? options : &defaults;
-
-        if (!ctx->loop)
-                cel__misuse("thread ctx \"%s\" opened an HTTP client, which needs a task's loop", ctx->name);
-        cel_http_client *client = calloc(1, sizeof(*client));
-        if (!client)
-                return CEL_ENOMEM;
-        cel__http_client_init(client, ctx);
-        int r = cel__http_options_copy(ctx, o, client);
-        if (r < 0) {
-                cel_http_client_free(client);
-                return r;
-        }
-        *ret_client = client;
-        return 0;
-}
-
-cel_http_client *cel_http_client_free(cel_http_client *client)
-{
-        if (!client)
-                return NULL;
-        if (client->transfers_n > 0)
-                cel__misuse("an HTTP client was freed while %u requests were under way", client->transfers_n);
-        cel__http_client_destroy(client);
-        return NULL;
-}
-
-/* --- Sending ---------------------------------------------------------------------------------- */
-
-/* Neither the URL's credentials nor its path is anything for a log. */
-static int report(cel_ctx *ctx, const cel__http_transfer *transfer, int code)
-{
-        const cel__http_url *url = &transfer->url;
-        size_t n = url->authority.n < AUTHORITY_BYTES_MAX ? url->authority.n : AUTHORITY_BYTES_MAX;
-
-        return cel_fail(ctx, code, "%s http%s://%.*s: %s", transfer->method, url->https ? "s" : "", (int)n,
-                        url->authority.text, transfer->text);
-}
 
 void cel__http_transfer_drop_response(cel__http_transfer *transfer)
 {
@@ -81,7 +35,7 @@ static const char *take_back(cel__http_transfer *transfer)
 
 /* Wait for the response, and connect whenever the hub has no connection for the request. Returns the transfer's result, or why waiting for it
  * ended. */
-static int run(cel_ctx *ctx, cel_http_client *client, cel__http_transfer *transfer)
+static int await_response(cel_ctx *ctx, cel_http_client *client, cel__http_transfer *transfer)
 {
         cel__wait wait;
         int r = 0;
@@ -134,14 +88,17 @@ int cel_http_send(cel_ctx *ctx, cel_http_client *client, const cel_http_request 
         cel__list_init(&transfer.node);
         choose_way(client, &transfer);
         client->transfers_n++;
-        r = run(ctx, client, &transfer);
+        r = await_response(ctx, client, &transfer);
         client->transfers_n--;
         if (r < 0 && request->failure)
                 *request->failure = transfer.failure;
         if (r == CEL_ECANCELED)
                 return r;
-        if (r < 0)
-                return report(ctx, &transfer, r);
+        size_t n = transfer.url.authority.n < AUTHORITY_BYTES_MAX ? transfer.url.authority.n
+                                                                  : AUTHORITY_BYTES_MAX;
+        if (r < 0) /* neither the URL's credentials nor its path is anything for a log */
+                return cel_fail(ctx, r, "%s http%s://%.*s: %s", method, transfer.url.https ? "s" : "", (int)n,
+                                transfer.url.authority.text, transfer.text);
         *ret_response = transfer.response;
         return 0;
 }

@@ -2,9 +2,9 @@
  *
  * The inside of the HTTP client, shared by the files of this folder:
  *
- *     http.c        the public calls: wait for a response
+ *     http.c        sending: wait for a response
  *     check.c       is the request one?
- *     client.c      which request gets which connection, and what connections to one server have in common
+ *     client.c      a client's life, which request gets which connection, and what connections to one server have in common
  *     connection.c  a request and its response, over a connection
  *     connector.c   making connections
  *     secure.c      TLS over them
@@ -26,6 +26,9 @@ enum {
 
 typedef struct cel__http_transfer cel__http_transfer;
 typedef struct cel__http_connection cel__http_connection;
+
+/* Free what may have credentials in it. `bytes` may be NULL. */
+void cel__http_wipe(void *bytes, size_t n);
 
 /* --- Transfer --------------------------------------------------------------------------------- */
 
@@ -227,12 +230,6 @@ void cel__http_client_end(cel_http_client *client, cel__http_transfer *transfer,
 
 /* Have the transfer be the next to get a connection, a new one. */
 void cel__http_client_send_again(cel_http_client *client, cel__http_transfer *transfer);
-
-/* The parts of a fresh client that have no options. */
-void cel__http_client_init(cel_http_client *client, cel_ctx *ctx);
-
-/* Free a client without transfers: here, or on the hub when a task asks for it. */
-void cel__http_client_destroy(cel_http_client *client);
 
 /* --- Options ---------------------------------------------------------------------------------- */
 

@@ -23,8 +23,41 @@ enum {
 
 /* --- Checks ----------------------------------------------------------------------------------- */
 
-static int check_numbers(cel_ctx *ctx, const cel_http_client_options *options)
+static bool has_address(const char *http_url)
 {
+        char host[CEL__HTTP_HOST_BYTES];
+        cel__http_url url;
+        uint16_t port;
+
+        cel__http_url_split(http_url, &url);
+        return cel__http_url_address(&url, host, &port);
+}
+
+static int check_options(cel_ctx *ctx, const cel_http_client_options *options)
+{
+        const char *const files[] = {options->ca_file, options->cert_file, options->key_file};
+        struct stat status;
+
+        for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+                if (files[i] && (stat(files[i], &status) < 0 || access(files[i], R_OK) < 0))
+                        return cel_fail(ctx, CEL_EINVAL, "%s cannot be read: %s", files[i], strerror(errno));
+                if (files[i] && !S_ISREG(status.st_mode))
+                        return cel_fail(ctx, CEL_EINVAL, "%s cannot be read: it is no file", files[i]);
+        }
+        if (options->user_agent && strpbrk(options->user_agent, "\r\n"))
+                return cel_fail(ctx, CEL_EINVAL, "user_agent has more than one line");
+        if (options->key_file && !options->cert_file)
+                return cel_fail(ctx, CEL_EINVAL, "there is a key_file, but no cert_file");
+        if (options->proxy && strncasecmp(options->proxy, "http://", 7) != 0)
+                return cel_fail(ctx, CEL_EINVAL, "the proxy's URL does not begin with http://");
+        if (options->proxy && strchr(options->proxy, '@'))
+                return cel_fail(
+                        ctx, CEL_EINVAL,
+                        "the proxy's URL has an @: proxy_user and proxy_password are for credentials");
+        if (options->proxy && !has_address(options->proxy))
+                return cel_fail(ctx, CEL_EINVAL, "the proxy's URL has a host or a port that cannot be");
+        if ((options->proxy_user != NULL) != (options->proxy_password != NULL))
+                return cel_fail(ctx, CEL_EINVAL, "proxy_user and proxy_password go together");
         if (options->connections_max > CONNECTIONS_MAX_LIMIT)
                 return cel_fail(ctx, CEL_EINVAL, "connections_max is %u, at most %d are possible",
                                 options->connections_max, CONNECTIONS_MAX_LIMIT);
@@ -40,53 +73,9 @@ static int check_numbers(cel_ctx *ctx, const cel_http_client_options *options)
         return 0;
 }
 
-static int check_file(cel_ctx *ctx, const char *path)
-{
-        struct stat status;
-
-        if (stat(path, &status) < 0 || access(path, R_OK) < 0)
-                return cel_fail(ctx, CEL_EINVAL, "%s cannot be read: %s", path, strerror(errno));
-        return S_ISREG(status.st_mode) ? 0
-                                       : cel_fail(ctx, CEL_EINVAL, "%s cannot be read: it is no file", path);
-}
-
-static bool has_address(const char *http_url)
-{
-        char host[CEL__HTTP_HOST_BYTES];
-        cel__http_url url;
-        uint16_t port;
-
-        cel__http_url_split(http_url, &url);
-        return cel__http_url_address(&url, host, &port);
-}
-
-static int check(cel_ctx *ctx, const cel_http_client_options *options)
-{
-        const char *const files[] = {options->ca_file, options->cert_file, options->key_file};
-
-        for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
-                if (files[i] && check_file(ctx, files[i]) < 0)
-                        return CEL_EINVAL;
-        if (options->user_agent && strpbrk(options->user_agent, "\r\n"))
-                return cel_fail(ctx, CEL_EINVAL, "user_agent has more than one line");
-        if (options->key_file && !options->cert_file)
-                return cel_fail(ctx, CEL_EINVAL, "there is a key_file, but no cert_file");
-        if (options->proxy && strncasecmp(options->proxy, "http://", 7) != 0)
-                return cel_fail(ctx, CEL_EINVAL, "the proxy's URL does not begin with http://");
-        if (options->proxy && strchr(options->proxy, '@'))
-                return cel_fail(
-                        ctx, CEL_EINVAL,
-                        "the proxy's URL has an @: proxy_user and proxy_password are for credentials");
-        if (options->proxy && !has_address(options->proxy))
-                return cel_fail(ctx, CEL_EINVAL, "the proxy's URL has a host or a port that cannot be");
-        if ((options->proxy_user != NULL) != (options->proxy_password != NULL))
-                return cel_fail(ctx, CEL_EINVAL, "proxy_user and proxy_password go together");
-        return check_numbers(ctx, options);
-}
-
 /* --- Copies ----------------------------------------------------------------------------------- */
 
-static void wipe(void *bytes, size_t n)
+void cel__http_wipe(void *bytes, size_t n)
 {
         if (bytes)
                 explicit_bzero(bytes, n);
@@ -134,7 +123,7 @@ static int copy_proxy_credentials(const cel_http_client_options *options, cel_ht
         if (header)
                 *cel__put_base64(stpcpy(header, begin), pair, (size_t)n) = '\0';
         client->proxy_credentials = header;
-        wipe(pair, (size_t)n);
+        cel__http_wipe(pair, (size_t)n);
         return header ? 0 : CEL_ENOMEM;
 }
 
@@ -153,7 +142,7 @@ static int copy_files(cel_ctx *ctx, const cel_http_client_options *options, cel_
 
 int cel__http_options_copy(cel_ctx *ctx, const cel_http_client_options *options, cel_http_client *client)
 {
-        int r = check(ctx, options);
+        int r = check_options(ctx, options);
 
         if (r < 0)
                 return r;
@@ -190,5 +179,6 @@ void cel__http_options_free(cel_http_client *client)
         free(client->server_name);
         free(client->proxy);
         free(client->no_proxy);
-        wipe(client->proxy_credentials, client->proxy_credentials ? strlen(client->proxy_credentials) : 0);
+        cel__http_wipe(client->proxy_credentials,
+                       client->proxy_credentials ? strlen(client->proxy_credentials) : 0);
 }

@@ -32,17 +32,6 @@ static void find_name(const cel__http_connection *connection, char name[NAME_BYT
         snprintf(name, NAME_BYTES, "%.*s", (int)host.n, host.text);
 }
 
-/* Whom to trust is looked up for each connection: files may have changed.
- * Errors: CEL_EINVAL, CEL_ENOMEM; with a text. */
-static int prepare(cel_http_client *client, char *error, size_t error_bytes)
-{
-        int r = client->tls ? 0
-                            : cel__tls_new_http(&(cel_tls_options){0}, client->tls_1_3, &client->tls, error,
-                                                error_bytes);
-
-        return r < 0 ? r : cel__tls_trust(client->tls, client->ca_file, error, error_bytes);
-}
-
 void cel__http_secure_late(cel__timer *timer)
 {
         cel__http_connection *connection = cel__container(timer, cel__http_connection, timer);
@@ -63,7 +52,12 @@ static void begin_tls(cel__http_connection *connection)
         connection->connect_until.ns += now.ns - connection->securing_since.ns;
         connection->securing_since = now;
         find_name(connection, name);
-        int r = prepare(client, error, sizeof(error));
+        int r = client->tls ? 0
+                            : cel__tls_new_http(&(cel_tls_options){0}, client->tls_1_3, &client->tls, error,
+                                                sizeof(error));
+        /* Whom to trust is looked up for each connection: files may have changed. */
+        if (r >= 0)
+                r = cel__tls_trust(client->tls, client->ca_file, error, sizeof(error));
         if (r < 0) {
                 cel__http_connection_fail(connection, r == CEL_EINVAL ? CEL_ETLS : r, error);
                 return;
@@ -79,7 +73,7 @@ static void begin_tls(cel__http_connection *connection)
                 cel__http_secure_go_on(connection);
 }
 
-static void begin(cel__http_connection *connection)
+static void use_or_secure(cel__http_connection *connection)
 {
         if (connection->https) {
                 begin_tls(connection);
@@ -117,7 +111,7 @@ void cel__http_secure_pump(cel_http_client *client)
                 origin->connections_n++; /* its last connection may fail here */
                 while (origin->securing_n < HANDSHAKES_MAX && !cel__list_empty(&origin->line) &&
                        begun++ < BEGIN_MAX)
-                        begin(cel__container(origin->line.next, cel__http_connection, line_node));
+                        use_or_secure(cel__container(origin->line.next, cel__http_connection, line_node));
                 next = node->next;
                 cel__http_origin_put(origin);
         }

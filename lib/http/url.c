@@ -53,25 +53,17 @@ void cel__http_url_split(const char *text, cel__http_url *ret_url)
 
 /* --- Addresses ----------------------------------------------------------------------------------- */
 
-static int hex_digit(char c)
-{
-        static const char digits[] = "0123456789abcdef";
-        const char *found = c ? strchr(digits, c | ('A' <= c && c <= 'F' ? 0x20 : 0)) : NULL;
-
-        return found ? (int)(found - digits) : -1;
-}
-
 size_t cel__http_decode_percents(cel__http_part part, char *ret_bytes)
 {
         size_t n = 0;
 
         for (size_t i = 0; i < part.n; i++) {
-                int high = i + 2 < part.n && part.text[i] == '%' ? hex_digit(part.text[i + 1]) : -1;
-                int low = high >= 0 ? hex_digit(part.text[i + 2]) : -1;
-                char byte = part.text[i];
+                const char *at = part.text + i;
+                char byte = *at;
 
-                if (low >= 0) {
-                        byte = (char)(high << 4 | low);
+                if (byte == '%' && i + 2 < part.n && isxdigit((unsigned char)at[1]) &&
+                    isxdigit((unsigned char)at[2])) {
+                        byte = (char)strtoul((char[]){at[1], at[2], '\0'}, NULL, 16);
                         i += 2;
                 }
                 ret_bytes[n++] = byte;

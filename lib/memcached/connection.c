@@ -125,16 +125,8 @@ static int write_requests(cel_ctx *ctx, void *arg)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-static void skip(cache_connection *c)
-{
-        size_t used = cel__buf_used(&c->in), n = c->skip_n < used ? c->skip_n : used;
-
-        cel__buf_consume(&c->in, n);
-        c->skip_n -= n;
-}
-
 /* Nobody can tell what the next bytes are about. */
-static int refuse(cel_ctx *ctx, const cache_connection *c)
+static int refuse_answer(cel_ctx *ctx, const cache_connection *c)
 {
         const char *head = (const char *)cel__buf_head(&c->in);
         size_t n = 0;
@@ -150,9 +142,11 @@ static int take_answers(cel_ctx *ctx, cache_connection *c)
 {
         for (;;) {
                 cel__cache_answer answer;
+                size_t used = cel__buf_used(&c->in), skipped = c->skip_n < used ? c->skip_n : used;
 
-                skip(c);
-                size_t used = cel__buf_used(&c->in);
+                cel__buf_consume(&c->in, skipped);
+                c->skip_n -= skipped;
+                used -= skipped;
                 int64_t taken = used == 0
                                         ? 0
                                         : cel__cache_answer_parse(cel__buf_head(&c->in), used,
@@ -161,7 +155,7 @@ static int take_answers(cel_ctx *ctx, cache_connection *c)
                         return 0;
                 cache_place *place = &c->places[c->first % CACHE_IN_FLIGHT_MAX];
                 if (taken < 0 || c->first == c->next || !cache_answer_fits(place->command, &answer))
-                        return refuse(ctx, c);
+                        return refuse_answer(ctx, c);
                 c->first++;
                 if (place->query)
                         cache_query_answer(place->query, &answer);

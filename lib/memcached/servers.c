@@ -6,7 +6,7 @@
 
 enum { PORT = 11211 };
 
-static int refuse(cel_ctx *ctx, const char *text, size_t n, const char *why)
+static int refuse_server(cel_ctx *ctx, const char *text, size_t n, const char *why)
 {
         return cel_fail(ctx, CEL_EINVAL, "memcached server \"%.*s\": %s", (int)(n < 200 ? n : 200), text,
                         why);
@@ -65,19 +65,19 @@ static int parse_host(cel_ctx *ctx, const char *text, size_t n, cache_server *se
                 host = text + 1;
                 host_end = memchr(text, ']', n);
                 if (!host_end)
-                        return refuse(ctx, text, n, "the bracket is not closed");
+                        return refuse_server(ctx, text, n, "the bracket is not closed");
                 rest = host_end + 1;
         } else {
                 host_end = memchr(text, ':', n);
                 rest = host_end = host_end ? host_end : end;
         }
         if (*text != '[' && is_bare_address(text, n))
-                return refuse(ctx, text, n, "an IPv6 address needs brackets: [::1]:11211");
+                return refuse_server(ctx, text, n, "an IPv6 address needs brackets: [::1]:11211");
         if (host == host_end)
-                return refuse(ctx, text, n, "it has no name");
+                return refuse_server(ctx, text, n, "it has no name");
         const char *problem = rest < end ? parse_numbers(rest, end, server) : NULL;
         if (problem)
-                return refuse(ctx, text, n, problem);
+                return refuse_server(ctx, text, n, problem);
         server->host = strndup(host, (size_t)(host_end - host));
         return server->host ? 0 : CEL_ENOMEM;
 }
@@ -102,27 +102,20 @@ static int parse_server(cel_ctx *ctx, const char *text, size_t n, cache_server *
         text += prefix;
         n -= prefix;
         if (n > CACHE_HOST_BYTES_MAX)
-                return refuse(ctx, text, n, "that is too long");
+                return refuse_server(ctx, text, n, "that is too long");
         if (*text != '/')
                 return parse_host(ctx, text, n, server);
         server->host = strndup(text, n);
         return server->host ? 0 : CEL_ENOMEM;
 }
 
-static size_t count_servers(const char *text)
-{
-        size_t n = 1;
-
-        for (; (text = strchr(text, ',')); text++)
-                n++;
-        return n;
-}
-
 int cache_servers_parse(cel_ctx *ctx, const char *text, cel_memcached *cache)
 {
-        size_t n = count_servers(text);
+        size_t n = 1;
         int r = 0;
 
+        for (const char *c = text; *c; c++)
+                n += *c == ',';
         if (n > CACHE_SERVERS_MAX)
                 return cel_fail(ctx, CEL_EINVAL, "memcached servers: %zu are too many, at most %d can be had",
                                 n, CACHE_SERVERS_MAX);
@@ -140,8 +133,8 @@ int cache_servers_parse(cel_ctx *ctx, const char *text, cel_memcached *cache)
                 size_t word_n = strcspn(text, " ,");
                 const char *next = text + word_n + strspn(text + word_n, " ");
                 if (*next && *next != ',')
-                        return refuse(ctx, text, strcspn(text, ","),
-                                      "there is a space in it; put commas between servers");
+                        return refuse_server(ctx, text, strcspn(text, ","),
+                                             "there is a space in it; put commas between servers");
                 r = parse_server(ctx, text, word_n, server);
                 text = *next ? next + 1 : next;
         }

@@ -8,14 +8,32 @@
 #include "rt/fork.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
-#include <stdlib.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 enum { NEXT_MS = 250 }; /* then the next address is tried as well */
+
+/* The same settings as oslo.messaging's peers have: dead peers are noticed, small frames leave at once. */
+void cel__tcp_set_options(int fd)
+{
+        static const struct {
+                int level, name, value;
+        } options[] = {
+                {SOL_SOCKET, SO_KEEPALIVE, 1},   {IPPROTO_TCP, TCP_NODELAY, 1},
+                {IPPROTO_TCP, TCP_KEEPIDLE, 60}, {IPPROTO_TCP, TCP_KEEPINTVL, 10},
+                {IPPROTO_TCP, TCP_KEEPCNT, 9},
+        };
+
+        for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++)
+                setsockopt(fd, options[i].level, options[i].name, &options[i].value,
+                           sizeof(options[i].value));
+}
 
 /* --- Attempts --------------------------------------------------------------------------------- */
 
@@ -27,7 +45,7 @@ typedef struct attempts {
 } attempts;
 
 /* An address that refuses says more than that there was no descriptor for another. */
-static void fail(attempts *all, int fd, int error)
+static void fail_attempt(attempts *all, int fd, int error)
 {
         if (all->error == 0 || (fd >= 0 && !all->had_socket)) {
                 all->error = error;
@@ -37,7 +55,7 @@ static void fail(attempts *all, int fd, int error)
                 close(fd);
 }
 
-static void begin(attempts *all, const cel__address *address)
+static void begin_attempt(attempts *all, const cel__address *address)
 {
         int fd = socket(address->storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
@@ -45,7 +63,7 @@ static void begin(attempts *all, const cel__address *address)
                 cel__tcp_set_options(fd);
         if (fd < 0 || (connect(fd, (const struct sockaddr *)&address->storage, address->bytes) < 0 &&
                        errno != EINPROGRESS))
-                fail(all, fd, errno);
+                fail_attempt(all, fd, errno);
         else
                 all->fds[all->n++] = (struct pollfd){.fd = fd, .events = POLLOUT};
 }
@@ -80,7 +98,7 @@ static int collect(attempts *all)
                 all->fds[i] = all->fds[--all->n];
                 getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &error_bytes);
                 if (error)
-                        fail(all, fd, error);
+                        fail_attempt(all, fd, error);
                 else
                         connected = fd;
         }
@@ -96,7 +114,7 @@ static int race(cel_ctx *ctx, attempts *all, const cel__address addresses[], int
 
         while (fd < 0 && r >= 0) {
                 if (begun < n)
-                        begin(all, &addresses[begun++]);
+                        begin_attempt(all, &addresses[begun++]);
                 if (all->n == 0 && begun == n)
                         return CEL_ECONNECT;
                 if (all->n == 0)
@@ -131,5 +149,30 @@ int cel__tcp_connect_any(cel_ctx *ctx, const char *host, uint16_t port, const ce
                 close(fd);
         else
                 cel__fork_own_socket(fd);
+        return r;
+}
+
+int cel__tcp_connect(cel_ctx *ctx, const char *host, uint16_t port, cel__stream **ret_stream)
+{
+        cel__address addresses[CEL__ADDRESSES_MAX];
+        int r = cel__call_begin(ctx, "connect");
+
+        if (r >= 0)
+                r = cel__resolve(ctx, host, port, CEL__NAMES_GOOD_MS, addresses);
+        return r < 0 ? r : cel__tcp_connect_any(ctx, host, port, addresses, r, ret_stream);
+}
+
+int cel_tcp_connect(cel_ctx *ctx, const char *host, uint16_t port, cel_stream **ret_stream)
+{
+        char name[CEL__STREAM_NAME_BYTES];
+        cel__stream *below;
+
+        int r = cel__tcp_connect(ctx, host, port, &below);
+        if (r < 0)
+                return r;
+        snprintf(name, sizeof(name), "%.255s port %u", host, port);
+        r = cel__stream_wrap(below, name, ret_stream);
+        if (r < 0)
+                cel__stream_free(below);
         return r;
 }

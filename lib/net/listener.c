@@ -72,19 +72,17 @@ static const struct sockaddr *sockaddr_of(const cel__address *address)
 /* Owns: takes `fd`, also on failure. */
 static int stream_of(cel_ctx *ctx, int fd, const char *name, cel_stream **ret_stream)
 {
-        cel__stream *below;
+        cel__stream *below = NULL;
         int r = cel__fd_stream_new(fd, true, &below);
 
-        if (r < 0) {
+        if (r < 0)
                 close(fd);
-                return cel_fail(ctx, r, "%s: no memory for a stream", name);
-        }
-        r = cel__stream_wrap(below, name, ret_stream);
-        if (r < 0) {
-                cel__stream_free(below);
-                return cel_fail(ctx, r, "%s: no memory for a stream", name);
-        }
-        return 0;
+        else
+                r = cel__stream_wrap(below, name, ret_stream);
+        if (r >= 0)
+                return 0;
+        cel__stream_free(below);
+        return cel_fail(ctx, r, "%s: no memory for a stream", name);
 }
 
 int cel_unix_connect(cel_ctx *ctx, const char *path, cel_stream **ret_stream)

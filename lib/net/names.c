@@ -6,7 +6,6 @@
  * A name lives as long as anybody holds it: the table, its thread, those who wait. One that is out of date leaves the table and is asked
  * for anew, while those who wait for it still get its answer. A thread that hangs may outlive the runtime; so the names do too, but for
  * their clock. */
-#include "base/assert.h"
 #include "base/file_state.h"
 #include "base/table.h"
 #include "net/resolve.h"
@@ -81,7 +80,7 @@ static unsigned forget_all(names *all)
         return n;
 }
 
-static name *find(names *all, const char *host)
+static name *find_name(names *all, const char *host)
 {
         cel__list_for_each (node, bucket_of(all, host)) {
                 name *n = cel__container(node, name, in_bucket);
@@ -143,15 +142,6 @@ static bool look_at_files(names *all)
                 all->file_states[i] = now;
         }
         return changed;
-}
-
-static void heed_files(names *all, cel_time now)
-{
-        if (now.ns < all->look_at.ns)
-                return;
-        all->look_at = cel_time_add_ms(now, FILES_LOOK_MS);
-        if (look_at_files(all))
-                all->stats.invalidated += forget_all(all);
 }
 
 /* --- All names of a runtime ------------------------------------------------------------------- */
@@ -277,37 +267,25 @@ static void *ask(void *arg)
         return NULL;
 }
 
-/* Have the system asked.
- * Errors: CEL_ERESOLVE. */
-static int begin_locked(name *n)
-{
-        names *all = n->all;
-
-        /* Threads of names that were forgotten count, too. */
-        if (all->refs > CEL__NAMES_MAX || cel__thread_start(ask, n, NULL) < 0)
-                return CEL_ERESOLVE;
-        n->asked = true;
-        n->refs++;
-        all->refs++;
-        all->stats.misses++;
-        return 0;
-}
-
 /* Wait until `n`, which the caller holds, is known, with the mutex held; it is released meanwhile. */
 static int learn_locked(cel_ctx *ctx, name *n)
 {
         cel__waiter waiter = {0};
-        int r = 0;
+        names *all = n->all;
 
-        if (n->asked)
-                n->all->stats.shared++;
-        else
-                r = begin_locked(n);
-        if (r < 0) {
+        if (n->asked) {
+                all->stats.shared++;
+        } else if (all->refs > CEL__NAMES_MAX || /* threads of names that were forgotten count, too */
+                   cel__thread_start(ask, n, NULL) < 0) {
                 forget(n);
-                return r;
+                return CEL_ERESOLVE;
+        } else {
+                n->asked = true;
+                n->refs++;
+                all->refs++;
+                all->stats.misses++;
         }
-        return cel__waiters_wait_locked(&n->waiters, &waiter, ctx, &n->all->mutex, "name");
+        return cel__waiters_wait_locked(&n->waiters, &waiter, ctx, &all->mutex, "name");
 }
 
 static int fail(cel_ctx *ctx, int code, const char *host)
@@ -324,8 +302,12 @@ static int look_up_locked(cel_ctx *ctx, names *all, const char *host, int64_t ag
         cel_time now = cel_clock_now(all->clock);
         int r = 0;
 
-        heed_files(all, now);
-        name *n = find(all, host);
+        if (now.ns >= all->look_at.ns) {
+                all->look_at = cel_time_add_ms(now, FILES_LOOK_MS);
+                if (look_at_files(all))
+                        all->stats.invalidated += forget_all(all);
+        }
+        name *n = find_name(all, host);
         if (n && n->known &&
             (now.ns >= n->good_until.ns || now.ns >= cel_time_add_ms(n->known_at, age_ms_max).ns)) {
                 forget(n);

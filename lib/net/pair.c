@@ -47,7 +47,7 @@ static size_t min(size_t a, size_t b)
         return a < b ? a : b;
 }
 
-static size_t take(pipe_half *half, size_t bytes_max, char *bytes, size_t n)
+static size_t ring_take(pipe_half *half, size_t bytes_max, char *bytes, size_t n)
 {
         n = min(n, half->used);
         size_t head = min(n, bytes_max - half->start);
@@ -60,7 +60,7 @@ static size_t take(pipe_half *half, size_t bytes_max, char *bytes, size_t n)
         return n;
 }
 
-static size_t put(pipe_half *half, size_t bytes_max, const char *bytes, size_t n)
+static size_t ring_put(pipe_half *half, size_t bytes_max, const char *bytes, size_t n)
 {
         n = min(n, bytes_max - half->used);
         size_t end = (half->start + half->used) % bytes_max;
@@ -83,7 +83,7 @@ static ssize_t read_locked(pair_end *end, void *bytes, size_t n, int *ret_needs)
                 *ret_needs = CEL__READABLE;
                 return CEL_EAGAIN;
         }
-        n = take(half, end->pair->bytes_max, bytes, n);
+        n = ring_take(half, end->pair->bytes_max, bytes, n);
         cel__waiters_wake(&half->writers, 0);
         return (ssize_t)n;
 }
@@ -107,7 +107,7 @@ static ssize_t write_locked(pair_end *end, const void *bytes, size_t n, int *ret
                 *ret_needs = CEL__WRITABLE;
                 return CEL_EAGAIN;
         }
-        n = put(half, end->pair->bytes_max, bytes, n);
+        n = ring_put(half, end->pair->bytes_max, bytes, n);
         cel__waiters_wake(&half->readers, 0);
         return (ssize_t)n;
 }
@@ -176,14 +176,6 @@ static void pair_unwatch(cel__stream *stream, cel__waiter *waiter)
         pthread_mutex_unlock(&end->pair->mutex);
 }
 
-static void pair_free(pair *p)
-{
-        for (int i = 0; i < 2; i++)
-                free(p->halves[i].ring);
-        pthread_mutex_destroy(&p->mutex);
-        free(p);
-}
-
 static void pair_destroy(cel__stream *stream)
 {
         pair_end *end = as_end(stream);
@@ -195,8 +187,12 @@ static void pair_destroy(cel__stream *stream)
         cel__waiters_wake(&end->in->writers, 0);
         bool last = --p->ends == 0;
         pthread_mutex_unlock(&p->mutex);
-        if (last)
-                pair_free(p);
+        if (!last)
+                return;
+        free(p->halves[0].ring);
+        free(p->halves[1].ring);
+        pthread_mutex_destroy(&p->mutex);
+        free(p);
 }
 
 static const cel__stream_ops pair_ops = {

@@ -4,11 +4,9 @@
  * has two sides. A call takes a side, tries, waits when it must, tries again, and leaves; the stream's mutex is
  * held but while it waits. `ahead` holds bytes that were read and not yet asked for; whoever reads takes those
  * first. */
-#include "base/assert.h"
 #include "net/streams.h"
 #include "rt/runtime.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -88,7 +86,7 @@ int cel_stream_from_fd(int fd, const char *name, cel_stream **ret_stream)
 int cel_stream_pair(size_t bytes_max, cel_stream **ret_a, cel_stream **ret_b)
 {
         cel__stream *below[2];
-        cel_stream *a, *b;
+        cel_stream *a = NULL;
 
         if (bytes_max > PAIR_BYTES_MAX)
                 return CEL_EINVAL;
@@ -96,19 +94,16 @@ int cel_stream_pair(size_t bytes_max, cel_stream **ret_a, cel_stream **ret_b)
         if (r < 0)
                 return r;
         r = cel__stream_wrap(below[0], "a pair in memory", &a);
-        if (r < 0) {
+        if (r < 0)
                 cel__stream_free(below[0]);
-                cel__stream_free(below[1]);
-                return r;
-        }
-        r = cel__stream_wrap(below[1], "a pair in memory", &b);
+        else
+                r = cel__stream_wrap(below[1], "a pair in memory", ret_b);
         if (r < 0) {
                 cel_stream_unref(a);
                 cel__stream_free(below[1]);
                 return r;
         }
         *ret_a = a;
-        *ret_b = b;
         return 0;
 }
 

@@ -19,7 +19,7 @@
 
 static tls_stream *as_tls(cel__stream *stream)
 {
-        return (tls_stream *)(void *)((char *)stream - offsetof(tls_stream, stream));
+        return cel__container(stream, tls_stream, stream);
 }
 
 /* --- The BIO ---------------------------------------------------------------------------------- */

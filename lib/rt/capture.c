@@ -128,22 +128,7 @@ static char *text_of(sink *s)
         return text;
 }
 
-static cel_capture *result_of(capturing *c)
-{
-        cel_capture *result = calloc(1, sizeof(*result));
-
-        if (!result)
-                return NULL;
-        *result = (cel_capture){.out = text_of(&c->sinks[0]),
-                                .err = text_of(&c->sinks[1]),
-                                .out_bytes = cel__buf_used(&c->sinks[0].buf),
-                                .err_bytes = cel__buf_used(&c->sinks[1].buf),
-                                .out_cut = c->sinks[0].cut,
-                                .err_cut = c->sinks[1].cut};
-        return result->out && result->err ? result : cel_capture_free(result);
-}
-
-static int run(cel_ctx *ctx, capturing *c, cel_capture **ret_capture)
+static int capture_until_end(cel_ctx *ctx, capturing *c, cel_capture **ret_capture)
 {
         int r = pump(ctx, c);
 
@@ -155,10 +140,17 @@ static int run(cel_ctx *ctx, capturing *c, cel_capture **ret_capture)
         r = cel_process_finish(ctx, c->process);
         if (r < 0)
                 return r;
-        cel_capture *result = result_of(c);
-        if (!result)
+        cel_auto(cel_capture) *result = malloc(sizeof(*result));
+        if (result)
+                *result = (cel_capture){.out = text_of(&c->sinks[0]),
+                                        .err = text_of(&c->sinks[1]),
+                                        .out_bytes = cel__buf_used(&c->sinks[0].buf),
+                                        .err_bytes = cel__buf_used(&c->sinks[1].buf),
+                                        .out_cut = c->sinks[0].cut,
+                                        .err_cut = c->sinks[1].cut};
+        if (!result || !result->out || !result->err)
                 return cel_fail(ctx, CEL_ENOMEM, "%s", cel_error_text(CEL_ENOMEM));
-        *ret_capture = result;
+        *ret_capture = CEL_TAKE(result);
         return r;
 }
 
@@ -191,7 +183,7 @@ int cel_process_capture(cel_ctx *ctx, const cel_process_options *options, size_t
                 c.sinks[i].fd = fd < 0 ? -1 : fd;
                 cel__buf_init(&c.sinks[i].buf, bytes_max);
         }
-        r = run(ctx, &c, ret_capture);
+        r = capture_until_end(ctx, &c, ret_capture);
         for (int i = 0; i < 2; i++) {
                 close_sink(&c.sinks[i]);
                 cel__buf_fini(&c.sinks[i].buf);

@@ -190,7 +190,7 @@ void arrivals_log(cel_log_level level, const char *line, void *unused)
 /* --- From Python ------------------------------------------------------------------------------ */
 
 /* Wait until something is there, at most `seconds`; below zero: forever. Returns all there is, at most `n`. */
-static arrival *take(double seconds, int n, unsigned *ret_dropped)
+static arrival *await_arrivals(double seconds, int n, unsigned *ret_dropped)
 {
         struct timespec until;
         arrival *first, **end = &first;
@@ -259,7 +259,7 @@ PyObject *arrivals_take(PyObject *module, PyObject *args)
         if (!PyArg_ParseTuple(args, "id", &n, &seconds))
                 return NULL;
         Py_BEGIN_ALLOW_THREADS;
-        a = take(seconds, n, &dropped);
+        a = await_arrivals(seconds, n, &dropped);
         Py_END_ALLOW_THREADS;
         PyObject *list = PyList_New(0);
         while (a) {

@@ -57,7 +57,7 @@ void port_tell(work *w)
         push(p, w);
 }
 
-static work *take(port *p)
+static work *take_all_done(port *p)
 {
         pthread_mutex_lock(&p->mutex);
         work *first = p->first;
@@ -131,7 +131,7 @@ PyObject *port_take(PyObject *module, PyObject *capsule)
         port *p = port_of(capsule);
         PyObject *keys = p ? PyList_New(0) : NULL;
 
-        for (work *next, *w = keys ? take(p) : NULL; w; w = next) {
+        for (work *next, *w = keys ? take_all_done(p) : NULL; w; w = next) {
                 PyObject *key = PyLong_FromLong(w->key);
 
                 if (!keys || !key || PyList_Append(keys, key) < 0)

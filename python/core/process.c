@@ -29,7 +29,7 @@ static int serve(cel_ctx *ctx, void *unused)
         return process.status < 0 ? process.status : cel_sleep_ms(ctx, INT64_MAX);
 }
 
-static void *run(void *unused)
+static void *run_loop_thread(void *unused)
 {
         int r = cel_runtime_run(process.runtime, "python", serve, NULL);
         if (!process.executor) { /* it has not even begun */
@@ -47,7 +47,7 @@ static int start_thread(void)
 
         sigfillset(&all);
         pthread_sigmask(SIG_SETMASK, &all, &before);
-        int failed = pthread_create(&thread, NULL, run, NULL);
+        int failed = pthread_create(&thread, NULL, run_loop_thread, NULL);
         pthread_sigmask(SIG_SETMASK, &before, NULL);
         if (failed)
                 return CEL_ENOMEM;
