@@ -28,21 +28,12 @@ static char *move_secret(bridge_text *text, size_t size)
         return bytes;
 }
 
-/* Make room for `n` bytes more and a NUL. */
-static bool reserve(bridge_text *text, size_t n)
+static bool grow_text(bridge_text *text, size_t n)
 {
         size_t size = text->size ? text->size : 64;
 
-        if (text->error < 0)
-                return false;
-        if (n > text->bytes_max - text->n) {
-                text->error = CEL_ETOOBIG;
-                return false;
-        }
         while (size < text->n + n + 1)
                 size *= 2;
-        if (size == text->size)
-                return true;
         char *bytes = text->is_secret ? move_secret(text, size) : realloc(text->bytes, size);
 
         if (!bytes) {
@@ -52,6 +43,14 @@ static bool reserve(bridge_text *text, size_t n)
         text->bytes = bytes;
         text->size = size;
         return true;
+}
+
+/* Make room for `n` bytes more and a NUL. */
+static inline bool reserve(bridge_text *text, size_t n)
+{
+        if (!text->error && n > text->bytes_max - text->n)
+                text->error = CEL_ETOOBIG;
+        return !text->error && (n < text->size - text->n || grow_text(text, n));
 }
 
 char *bridge_text_room(bridge_text *text, size_t n)
@@ -200,7 +199,9 @@ void bridge_text_put_json(bridge_text *text, const char *bytes, size_t n)
 
 void bridge_text_put_member(bridge_text *text, const char *name, const char *value)
 {
-        bridge_text_printf(text, "%c\"%s\":", text->n > 0 ? ',' : '{', name);
+        bridge_text_put(text, text->n > 0 ? ",\"" : "{\"", 2);
+        bridge_text_puts(text, name);
+        bridge_text_put(text, "\":", 2);
         bridge_text_put_json(text, value, strlen(value));
 }
 
