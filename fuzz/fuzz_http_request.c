@@ -27,11 +27,11 @@ static void check_head(const bridge_http_head *head)
         MUST(*head->method && *head->path == '/' && !strpbrk(head->path, " \t?"));
         MUST(head->fields_n <= BRIDGE_HTTP_FIELDS_MAX);
         for (unsigned i = 0; i < head->fields_n; i++) {
-                const char *value = head->fields[i].value;
+                const char *name = head->method + head->fields[i].name_at,
+                           *value = head->method + head->fields[i].value_at;
                 size_t n = strlen(value);
 
-                MUST(*head->fields[i].name && !strpbrk(head->fields[i].name, " \t:\r\n") &&
-                     !strpbrk(value, "\r\n"));
+                MUST(*name && !strpbrk(name, " \t:\r\n") && !strpbrk(value, "\r\n"));
                 MUST(n == 0 || (!strchr(" \t", value[0]) && !strchr(" \t", value[n - 1])));
         }
 }

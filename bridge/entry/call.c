@@ -23,48 +23,33 @@ static void put_field(bridge_http_answer *answer, const char *name, const char *
                 bridge_text_printf(&answer->fields, "%s: %s\r\n", name, value);
 }
 
-/* The reason why an API has not answered may name hosts, so only the log has it. */
-static void tell_silence(bridge_incoming *in, const cel_headers *headers)
-{
-        cel_auto_free char *status = NULL, *error = NULL;
-
-        cel_headers_get_str(headers, "x-celadon-status", &status);
-        cel_headers_get_str(headers, "x-celadon-error", &error);
-        bridge_problem_set(in, BRIDGE_PROBLEM_NO_ANSWER, "");
-        snprintf(in->outcome.reason, sizeof(in->outcome.reason), "x-celadon-status is %s%s%s",
-                 status ? status : "no number", error ? ": " : "", error ? error : "");
-}
-
-/* A number, or its digits as text, which is what headers are in most languages. 200 without it, 0 if it is none.
- * Errors: CEL_ENOMEM. */
-static int status_of(const cel_message *reply)
-{
-        cel_auto_free char *text = NULL;
-        int r = cel_headers_get_str(reply->headers, "x-celadon-status", &text);
-
-        if (r < 0)
-                return r == CEL_ENOTFOUND ? 200 : r == CEL_ENOMEM ? r : 0;
-        return strlen(text) == 3 && strspn(text, "0123456789") == 3 ? atoi(text) : 0;
-}
-
 static void put_answer(bridge_incoming *in, const cel_message *reply)
 {
         bridge_http_answer *answer = &in->request->answer;
-        cel_auto_free char *headers = NULL;
-        int status = status_of(reply);
+        cel_auto_free char *digits = NULL, *headers = NULL, *error = NULL;
+        /* A number, or its digits as text, which is what headers are in most languages. */
+        int r = cel_headers_get_str(reply->headers, "x-celadon-status", &digits);
+        int status = r == CEL_ENOTFOUND ? 200 : 0;
 
-        if (status == CEL_ENOMEM) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "");
+        if (r == CEL_ENOMEM ||
+            cel_headers_get_str(reply->headers, "x-celadon-response-headers", &headers) == CEL_ENOMEM) {
+                bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
                 return;
         }
+        if (digits && strlen(digits) == 3 && strspn(digits, "0123456789") == 3)
+                status = atoi(digits);
         if (status < 200 || status > 599) {
-                tell_silence(in, reply->headers);
+                /* The reason why an API has not answered may name hosts, so only the log has it. */
+                cel_headers_get_str(reply->headers, "x-celadon-error", &error);
+                bridge_problem_set(in, BRIDGE_PROBLEM_NO_ANSWER, NULL);
+                bridge_text_printf(&in->outcome.reason, "x-celadon-status is %.100s%s%.1000s",
+                                   digits ? digits : "no number", error ? ": " : "", error ? error : "");
                 return;
         }
         answer->status = status;
         put_field(answer, "Content-Type", reply->content_type);
         put_field(answer, "Content-Encoding", reply->content_encoding);
-        if (cel_headers_get_str(reply->headers, "x-celadon-response-headers", &headers) >= 0)
+        if (headers)
                 bridge_replied_headers_put(&answer->fields, headers);
         if (status != 204 && status != 205 && status != 304) /* a proxy would read it as the next answer */
                 bridge_text_put(&answer->body, reply->body, reply->body_bytes);
@@ -72,20 +57,19 @@ static void put_answer(bridge_incoming *in, const cel_message *reply)
 
 static void await_reply(cel_ctx *ctx, bridge_incoming *in, bridge_reply_wait *wait)
 {
-        bridge_entry_outcome *outcome = &in->outcome;
         const cel_message *reply;
         int r = bridge_reply_await(ctx, wait, &in->share, &reply);
 
-        outcome->maybe_stored = true;
+        in->outcome.maybe_stored = true;
         if (r >= 0) {
-                outcome->problem = BRIDGE_PROBLEM_NONE;
+                in->outcome.problem = BRIDGE_PROBLEM_NONE;
                 put_answer(in, reply);
         } else if (r == CEL_EFULL || r == CEL_ENOMEM) {
                 bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "\"mem_max\" has no room for the reply");
         } else if (r == CEL_ECANCELED) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_STOPPING, "");
-        } else if (!outcome->problem) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_TIMEOUT, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_STOPPING, NULL);
+        } else if (!in->outcome.problem) {
+                bridge_problem_set(in, BRIDGE_PROBLEM_TIMEOUT, NULL);
         }
 }
 
@@ -99,13 +83,13 @@ static bool can_be_answered(cel_ctx *ctx, bridge_incoming *in)
         if (bridge_needs_is_refusal(r)) {
                 bridge_entry_tell_refusal(ctx, in, r);
         } else if (r < 0) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_AWAY, "");
-                snprintf(in->outcome.reason, sizeof(in->outcome.reason), "%s", cel_ctx_error_text(ctx, r));
+                bridge_problem_set(in, BRIDGE_PROBLEM_AWAY, NULL);
+                bridge_text_printf(&in->outcome.reason, "%s", cel_ctx_error_text(ctx, r));
         }
         return r >= 0;
 }
 
-static void ask_by_message(cel_ctx *ctx, bridge_incoming *in)
+void bridge_entry_ask(cel_ctx *ctx, bridge_incoming *in)
 {
         bridge_replies *replies = &in->entry->outlet->replies;
         cel_message *message = &in->message.message;
@@ -115,7 +99,7 @@ static void ask_by_message(cel_ctx *ctx, bridge_incoming *in)
         if (!can_be_answered(ctx, in))
                 return;
         if (bridge_reply_wait_begin(replies, &wait) < 0) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
         } else {
                 snprintf(expiration, sizeof(expiration), "%lld", (long long)in->entry->config->timeout_ms);
                 message->correlation_id = wait.id;
@@ -179,18 +163,18 @@ static void tell_failure(bridge_incoming *in, const char *failure)
         const bridge_failure_class *class = find_class(entry, module, name);
 
         if (class) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_REMOTE, message);
-                snprintf(outcome->title, sizeof(outcome->title), "%s", name);
+                bridge_problem_set(in, BRIDGE_PROBLEM_REMOTE, *message ? "%s" : NULL, message);
+                outcome->title = class->class_name;
                 outcome->status = class->status;
         } else if (is_dispatchers && strcmp(name, "NoSuchMethod") == 0) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_NO_METHOD, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_NO_METHOD, NULL);
                 outcome->status = strchr(entry->rpc.method, '{') ? 404 : 0;
         } else if (is_dispatchers && strcmp(name, "UnsupportedVersion") == 0) {
-                bridge_problem_set(in, BRIDGE_PROBLEM_VERSION, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_VERSION, NULL);
         } else {
-                bridge_problem_set(in, BRIDGE_PROBLEM_FAILED, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_FAILED, NULL);
         }
-        snprintf(outcome->reason, sizeof(outcome->reason), "%s.%s: %s", module, name, message);
+        bridge_text_printf(&outcome->reason, "%s.%s: %s", module, name, message);
 }
 
 /* `reply` is that of cel_rpc_call_text(). */
@@ -214,13 +198,14 @@ static void put_result(bridge_incoming *in, const char *reply)
         in->entry->result_bytes -= in->entry->result_bytes / 8;
         if (n > in->entry->result_bytes)
                 in->entry->result_bytes = n;
-        bridge_answer_begin(answer, 200, "application/json");
+        answer->status = 200;
+        answer->type = "application/json";
         bridge_text_put(&answer->body, result, n);
 }
 
 /* A result comes whether there is room for it or not, unlike a reply, which can wait at the broker. So a method is not called before there is
  * room for a result as large as those before. */
-static void call_method(cel_ctx *ctx, bridge_incoming *in)
+void bridge_entry_call_method(cel_ctx *ctx, bridge_incoming *in)
 {
         size_t bytes = in->entry->result_bytes;
 
@@ -232,14 +217,4 @@ static void call_method(cel_ctx *ctx, bridge_incoming *in)
         bridge_entry_publish(ctx, in);
         if (in->message.reply)
                 put_result(in, in->message.reply);
-}
-
-/* --- Both ------------------------------------------------------------------------------------- */
-
-void bridge_entry_call(cel_ctx *ctx, bridge_incoming *in)
-{
-        if (in->entry->rpc)
-                call_method(ctx, in);
-        else
-                ask_by_message(ctx, in);
 }

@@ -7,69 +7,58 @@
 
 #include <string.h>
 
-static bool answer(bridge_incoming *in, const char *text)
+static void answer_question(bridge_incoming *in, const char *text)
 {
-        bridge_answer_begin(&in->request->answer, 200, "text/plain");
+        in->request->answer.status = 200;
+        in->request->answer.type = "text/plain";
         bridge_text_puts(&in->request->answer.body, text);
-        return true;
 }
 
-/* Find the value of a query's parameter, decoded: it is cut out of `query`, which is changed. NULL: there is none. */
-static char *find_parameter(char *query, const char *name)
+/* The first route of the request's path that is asked by a value of this name; if `name` is NULL, by any. */
+static const bridge_entry_config *find_asked(const bridge_config *config, const bridge_incoming *in,
+                                             const char *name)
 {
-        for (char *next, *at = query; at; at = next) {
-                char *value = strchr(at, '=');
+        for (size_t i = 0; i < config->entries_n; i++) {
+                const bridge_entry_config *entry = &config->entries[i];
 
-                next = strchr(at, '&');
-                if (next)
-                        *next++ = '\0';
-                if (!value || (next && value >= next))
-                        continue;
-                *value++ = '\0';
-                if (!bridge_percent_decode(at) || strcmp(at, name) != 0)
-                        continue;
-                for (char *plus = value; (plus = strchr(plus, '+'));)
-                        *plus = ' ';
-                return bridge_percent_decode(value) ? value : NULL;
+                for (char *const *at = entry->challenges; at && *at; at++)
+                        if ((!name || strcmp(*at, name) == 0) &&
+                            bridge_entry_path_fits(&entry->segments, &in->path))
+                                return entry;
         }
         return NULL;
 }
 
-bool bridge_challenge_answer_head(bridge_incoming *in, const bridge_entry_config *entry)
+const bridge_entry_config *bridge_challenge_answer_head(const bridge_config *config, bridge_incoming *in)
 {
         const bridge_http_head *head = &in->request->head;
-        const char *origin = bridge_http_head_get(head, "WebHook-Request-Origin");
+        const char *origin = strcmp(head->method, "OPTIONS") == 0
+                                     ? bridge_http_head_get(head, "WebHook-Request-Origin")
+                                     : NULL;
+        const bridge_entry_config *entry =
+                origin || strcmp(head->method, "HEAD") == 0 ? find_asked(config, in, NULL) : NULL;
+        char *query = head->query, *name, *value = "";
 
-        if (!entry->challenges)
-                return false;
-        if (strcmp(head->method, "HEAD") == 0)
-                return answer(in, "");
-        if (strcmp(head->method, "OPTIONS") == 0 && origin) {
+        while (!entry && query)
+                if (bridge_http_query_next(&query, &name, &value) && value)
+                        entry = find_asked(config, in, name);
+        if (entry && origin)
                 bridge_text_printf(&in->request->answer.fields,
                                    "WebHook-Allowed-Origin: %s\r\nWebHook-Allowed-Rate: *\r\n", origin);
-                return answer(in, "");
-        }
-        for (size_t i = 0; entry->challenges[i] && head->query; i++) {
-                cel_auto_free char *query = strdup(head->query);
-                const char *value = query ? find_parameter(query, entry->challenges[i]) : NULL;
-
-                if (value)
-                        return answer(in, value);
-        }
-        return false;
+        if (entry)
+                answer_question(in, value);
+        return entry;
 }
 
 bool bridge_challenge_answer_body(bridge_incoming *in)
 {
         char *const *names = in->entry->config->challenges;
+        cel_auto_free char *value = NULL;
 
-        for (size_t i = 0; names && names[i]; i++) {
-                cel_auto_free char *value = NULL;
-
+        for (size_t i = 0; names && names[i] && !value; i++)
                 if (!bridge_entry_get_member(in, names[i], &value))
                         return true;
-                if (value)
-                        return answer(in, value);
-        }
-        return false;
+        if (value)
+                answer_question(in, value);
+        return value != NULL;
 }

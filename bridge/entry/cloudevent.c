@@ -14,28 +14,17 @@
 
 enum { PREFIX_BYTES = 3 }; /* of "ce-id" */
 
-static bool is_structured(const bridge_incoming *in)
-{
-        static const char types[] = "application/cloudevents"; /* +json, -batch+json */
-        const char *type = bridge_http_head_get(&in->request->head, "Content-Type");
-
-        return type && strncasecmp(type, types, strlen(types)) == 0;
-}
-
-bool bridge_entry_is_cloudevent(const bridge_incoming *in)
-{
-        return bridge_http_head_get(&in->request->head, "ce-specversion") || is_structured(in);
-}
+static const char structured[] = "application/cloudevents"; /* +json, -batch+json */
 
 /* Get an attribute by its header's name. Owns: *ret_text is yours; NULL: there is none. */
 static bool get_attribute(bridge_incoming *in, const char *name, char **ret_text)
 {
-        if (is_structured(in))
+        if (bridge_entry_has_type(in, structured))
                 return bridge_entry_get_member(in, name + PREFIX_BYTES, ret_text);
         const char *value = bridge_http_head_get(&in->request->head, name);
         *ret_text = value ? strdup(value) : NULL;
         if (value && !*ret_text)
-                return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "");
+                return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
         if (value)
                 bridge_percent_decode(*ret_text);
         return true;
@@ -43,52 +32,47 @@ static bool get_attribute(bridge_incoming *in, const char *name, char **ret_text
 
 bool bridge_entry_read_cloudevent(bridge_incoming *in)
 {
-        const char *key = bridge_http_head_get(&in->request->head, "Idempotency-Key");
         cel_auto_free char *source = NULL, *id = NULL, *type = NULL;
-        bridge_text both = {.bytes_max = BRIDGE_HTTP_HEAD_BYTES_MAX + in->body.n};
-        char digest[BRIDGE_DIGEST_BYTES];
 
-        if (!bridge_entry_is_cloudevent(in))
+        in->is_cloudevent = bridge_http_head_get(&in->request->head, "ce-specversion") ||
+                            bridge_entry_has_type(in, structured);
+        if (!in->is_cloudevent || in->entry->guard.config->kind >= BRIDGE_GUARD_STANDARD)
                 return true;
         if (!get_attribute(in, "ce-source", &source) || !get_attribute(in, "ce-id", &id) ||
             !get_attribute(in, "ce-type", &type) || !bridge_entry_put_text(in, in->type, type))
                 return false;
+        const char *key = bridge_http_head_get(&in->request->head, "Idempotency-Key");
         if (!source || !id || (key && *key))
                 return true;
-        bridge_text_printf(&both, "%s %s", source,
-                           id); /* as a route from a queue makes its Idempotency-Key */
-        if (!both.error)
-                bridge_digest(both.bytes, both.n, digest);
-        bool is_put = both.error
-                              ? bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "")
-                              : bridge_entry_put_text(in, in->id,
-                                                      both.n < BRIDGE_ENTRY_TEXT_BYTES ? both.bytes : digest);
-        bridge_text_fini(&both);
+        /* A route from a queue makes its Idempotency-Key in the same way. */
+        char digest[BRIDGE_DIGEST_BYTES], *both;
+        int n = asprintf(&both, "%s %s", source, id);
+        if (n < 0)
+                return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
+        bridge_digest(both, (size_t)n, digest);
+        bool is_put = bridge_entry_put_text(in, in->id, n < BRIDGE_ENTRY_TEXT_BYTES ? both : digest);
+        free(both);
         return is_put;
 }
 
-static int put_attribute(cel_headers *headers, const bridge_http_field *field)
-{
-        cel_auto_free char *value = strdup(field->value);
-        char name[BRIDGE_ENTRY_TEXT_BYTES];
-
-        snprintf(name, sizeof(name), "%s", field->name);
-        for (char *c = name; *c; c++)
-                *c = (char)tolower((unsigned char)*c);
-        if (!value)
-                return CEL_ENOMEM;
-        return bridge_percent_decode(value) && bridge_is_utf8(value)
-                       ? cel_headers_set_str(headers, name, value)
-                       : CEL_EINVAL;
-}
-
-int bridge_entry_put_attributes(const bridge_incoming *in, cel_headers *headers)
+void bridge_entry_put_attributes(bridge_incoming *in)
 {
         const bridge_http_head *head = &in->request->head;
-        int r = 0;
 
-        for (unsigned i = 0; i < head->fields_n && r >= 0; i++)
-                if (strncasecmp(head->fields[i].name, "ce-", PREFIX_BYTES) == 0)
-                        r = put_attribute(headers, &head->fields[i]);
-        return r;
+        for (unsigned i = 0; i < head->fields_n; i++) {
+                const char *sent = head->method + head->fields[i].name_at;
+
+                if (strncasecmp(sent, "ce-", PREFIX_BYTES) != 0)
+                        continue;
+                cel_auto_free char *value = strdup(head->method + head->fields[i].value_at);
+                char name[BRIDGE_ENTRY_TEXT_BYTES];
+
+                snprintf(name, sizeof(name), "%s", sent);
+                for (char *c = name; *c; c++)
+                        *c = (char)tolower((unsigned char)*c);
+                if (value && !bridge_percent_decode(value))
+                        bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE,
+                                           "%s has a %% without two digits behind it, or %%00", name);
+                bridge_entry_put_header(in, name, value);
+        }
 }

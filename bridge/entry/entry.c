@@ -6,13 +6,11 @@
 #include "bridge/config/transport_url.h"
 #include "bridge/route/life.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
-        SILENCE_MS_MAX =
-                620 * 1000, /* load balancers that keep connections for 600 s must be the first to end them */
+        SILENCE_MS_MAX = 620 * 1000, /* load balancers keep connections for 600 s, and must end them first */
         DECLARE_MS_MAX = 2000,
         LOOK_MS = 2000, /* between two looks at a bus in a file */
 };
@@ -31,12 +29,13 @@ static int close_outlet(cel_ctx *ctx, void *arg)
 }
 
 /* Closing has a task of its own, or else the last request that needs the outlet would be answered only after that. */
-static void put_outlet(cel_ctx *ctx, bridge_entries *entries, bridge_outlet *outlet)
+static void put_outlet(cel_ctx *ctx, bridge_outlet *outlet)
 {
-        bridge_outlet **at = &entries->outlets;
-
         if (!outlet || --outlet->refs > 0)
                 return;
+        bridge_entries *entries = outlet->entries;
+        bridge_outlet **at = &entries->outlets;
+
         while (*at != outlet)
                 at = &(*at)->next;
         *at = outlet->next;
@@ -62,6 +61,7 @@ static int get_outlet(cel_ctx *ctx, bridge_entries *entries, const char *written
                                   .entries = entries,
                                   .written = strdup(written),
                                   .replies.journal = entries->fleet->journal};
+        cel__list_init(&outlet->replies.waits);
         int r = outlet->written ? bridge_transport_open(ctx, written, &outlet->transport)
                                 : cel_fail(ctx, CEL_ENOMEM, "out of memory");
         if (r >= 0 && (r = cel_transport_isolate(outlet->transport)) < 0)
@@ -88,20 +88,20 @@ static int look_at_file(cel_ctx *ctx, void *arg)
                 int seen = cel_transport_inspect_queue(ctx, outlet->transport, "celadon", &state);
                 outlet->is_shut = seen < 0 && seen != CEL_ENOTFOUND;
         }
-        put_outlet(ctx, outlet->entries, outlet);
+        put_outlet(ctx, outlet);
         return 0;
 }
 
-void bridge_outlet_doubt(cel_ctx *ctx, bridge_entries *entries, bridge_outlet *outlet)
+void bridge_outlet_doubt(cel_ctx *ctx, bridge_outlet *outlet)
 {
         if (outlet->is_shut || strncmp(outlet->written, "bus:", 4) != 0 ||
-            cel_spawn(ctx, entries->tasks, "look", look_at_file, outlet, NULL) < 0)
+            cel_spawn(ctx, outlet->entries->tasks, "look", look_at_file, outlet, NULL) < 0)
                 return;
         outlet->is_shut = true;
         outlet->refs++;
 }
 
-void bridge_entry_set_unref(cel_ctx *ctx, bridge_entries *entries, bridge_entry_set *set)
+void bridge_entry_set_unref(cel_ctx *ctx, bridge_entry_set *set)
 {
         if (!set || --set->refs > 0)
                 return;
@@ -110,7 +110,7 @@ void bridge_entry_set_unref(cel_ctx *ctx, bridge_entries *entries, bridge_entry_
                 bridge_tally_unref(set->all[i].tally);
                 cel_notifier_free(set->all[i].notifier);
                 cel_rpc_client_free(set->all[i].rpc);
-                put_outlet(ctx, entries, set->all[i].outlet);
+                put_outlet(ctx, set->all[i].outlet);
         }
         bridge_names_fini(&set->tallies, NULL);
         bridge_generation_unref(set->generation);
@@ -131,49 +131,34 @@ static int make_notifier(cel_ctx *ctx, bridge_entry *entry)
         return cel_notifier_new(ctx, entry->outlet->transport, &options, &entry->notifier);
 }
 
-static int make_client(cel_ctx *ctx, bridge_entry *entry)
-{
-        const cel_target target = {.exchange = entry->config->exchange, .topic = entry->config->topic};
-
-        return cel_rpc_client_new(ctx, entry->outlet->transport, &target, NULL, &entry->rpc);
-}
-
-/* That of the route which had the name before, or a new one. */
-static bridge_tally *get_tally(bridge_entries *entries, bridge_entry_set *set, const char *name)
-{
-        bridge_tally *tally = entries->set ? bridge_names_get(&entries->set->tallies, name) : NULL;
-        void **at = bridge_names_at(&set->tallies, name);
-
-        if (!at)
-                return NULL;
-        if (tally)
-                tally->refs++;
-        *at = tally ? tally : bridge_tally_new(entries->stats.phases);
-        return *at;
-}
-
-/* Have what the route needs, of which only the configuration is there. */
-static int begin(cel_ctx *ctx, bridge_entries *entries, bridge_entry_set *set, bridge_entry *entry)
+/* Have what the route needs, of which only the configuration is there. Its tally is that of the route which had the name before, or a new one. */
+static int open_route(cel_ctx *ctx, bridge_entries *entries, bridge_entry_set *set, bridge_entry *entry)
 {
         const bridge_entry_config *config = entry->config;
         const bridge_guard_config *guard = config->guard.kind ? &config->guard
                                                               : &set->generation->config->http.guard;
+        const cel_target target = {.exchange = config->exchange, .topic = config->topic};
+        bridge_tally *before = entries->set ? bridge_names_get(&entries->set->tallies, config->name) : NULL;
+        void **at = bridge_names_at(&set->tallies, config->name);
 
-        entry->tally = get_tally(entries, set, config->name);
+        if (at)
+                *at = entry->tally = before ? before : bridge_tally_new(entries->stats.phases);
         if (!entry->tally)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        if (before)
+                before->refs++;
         int r = get_outlet(ctx, entries, config->transport->brokers->written, &entry->outlet);
         if (r >= 0)
                 r = bridge_guard_init(ctx, &entry->guard, guard, config->name, &entries->secrets);
         if (r >= 0 && config->event_type)
                 r = make_notifier(ctx, entry);
         if (r >= 0 && config->rpc.method)
-                r = make_client(ctx, entry);
+                r = cel_rpc_client_new(ctx, entry->outlet->transport, &target, NULL, &entry->rpc);
         return r;
 }
 
 /* Go over to the configuration that is in force. If it cannot be had, that before stays. */
-static int update(cel_ctx *ctx, bridge_entries *entries)
+static int open_routes(cel_ctx *ctx, bridge_entries *entries)
 {
         const bridge_config *config = entries->fleet->generation->config;
         bridge_entry_set *set = calloc(1, sizeof(*set) + config->entries_n * sizeof(bridge_entry));
@@ -186,11 +171,11 @@ static int update(cel_ctx *ctx, bridge_entries *entries)
         set->generation = bridge_generation_ref(entries->fleet->generation);
         for (size_t i = 0; i < config->entries_n && r >= 0; i++) {
                 set->all[i].config = &config->entries[i];
-                r = begin(ctx, entries, set, &set->all[i]);
+                r = open_route(ctx, entries, set, &set->all[i]);
         }
         if (r >= 0)
                 entries->set = set;
-        bridge_entry_set_unref(ctx, entries, r < 0 ? set : before);
+        bridge_entry_set_unref(ctx, r < 0 ? set : before);
         return r;
 }
 
@@ -201,6 +186,7 @@ static int listen_at(cel_ctx *ctx, bridge_entries *entries, const char *where)
         const bridge_capacity capacity = bridge_capacity_get();
         const bridge_http_options options = {
                 .name = "http",
+                .fields = "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n",
                 .on_request = bridge_entry_answer,
                 .arg = entries,
                 .connections_max = bridge_capacity_connections(entries->fleet->generation->config, &capacity),
@@ -211,12 +197,8 @@ static int listen_at(cel_ctx *ctx, bridge_entries *entries, const char *where)
 
         bridge_admin_address_read(where, &address); /* the configuration has been checked */
         int r = cel_tcp_listen(ctx, address.host, address.port, &listener);
-        if (r < 0) {
-                char why[300];
-
-                snprintf(why, sizeof(why), "%s", cel_ctx_error_text(ctx, r));
-                return cel_fail(ctx, r, "http: %s", why);
-        }
+        if (r < 0)
+                return cel_fail(ctx, r, "http: %s", cel_ctx_error_text(ctx, r));
         bridge_admin_address_write(&address, cel_listener_port(listener), entries->stats.place);
         cel_info(NULL, "BRIDGE-HTTP", "takes requests at %s", entries->stats.place);
         return bridge_http_server_open(ctx, entries->tasks, listener, &options, &entries->http);
@@ -241,7 +223,7 @@ int bridge_entries_open(cel_ctx *ctx, const bridge_fleet *fleet, bridge_entries 
         if (r >= 0)
                 r = cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &entries->tasks);
         if (r >= 0)
-                r = update(ctx, entries);
+                r = open_routes(ctx, entries);
         return r < 0 ? r : listen_at(ctx, entries, config->http.listen);
 }
 
@@ -257,18 +239,17 @@ void bridge_entries_declare(cel_ctx *ctx, bridge_entries *entries, const bridge_
                 int r = get_outlet(ctx, entries, entry.config->transport->brokers->written, &entry.outlet);
                 if (r >= 0)
                         r = cel_transport_ready(ctx, entry.outlet->transport);
-                if (r >= 0)
-                        r = bridge_entry_declare(
-                                ctx, &entry); /* if that fails, the first message has it declared */
+                if (r >= 0) /* if this fails, the first message has it declared */
+                        r = bridge_entry_declare(ctx, &entry);
                 if (r < 0 && entry.outlet)
-                        bridge_outlet_doubt(ctx, entries, entry.outlet);
-                put_outlet(ctx, entries, entry.outlet);
+                        bridge_outlet_doubt(ctx, entry.outlet);
+                put_outlet(ctx, entry.outlet);
         }
 }
 
 void bridge_entries_update(cel_ctx *ctx, bridge_entries *entries)
 {
-        int r = entries ? update(ctx, entries) : 0;
+        int r = entries ? open_routes(ctx, entries) : 0;
 
         if (r < 0)
                 cel_error(NULL, "BRIDGE-HTTP", "requests go by the configuration before: %s",
@@ -302,11 +283,10 @@ bridge_entry *bridge_entries_get(const bridge_entries *entries, size_t i)
 
 bridge_entries_stats bridge_entries_get_stats(const bridge_entries *entries)
 {
-        bridge_entries_stats stats = {0};
-
         if (!entries)
-                return stats;
-        stats = entries->stats;
+                return (bridge_entries_stats){0};
+        bridge_entries_stats stats = entries->stats;
+
         stats.connections = bridge_http_server_connections(entries->http);
         stats.body_bytes = entries->room.bytes + entries->strangers_room.bytes;
         return stats;
@@ -339,7 +319,7 @@ void bridge_entries_close(cel_ctx *ctx, bridge_entries *entries)
                 cel_scope_close(ctx, CEL_TAKE(entries->tasks));
         }
         bridge_http_server_free(entries->http);
-        bridge_entry_set_unref(ctx, entries, entries->set);
+        bridge_entry_set_unref(ctx, entries->set);
         cel_event_free(entries->room.freed);
         cel_event_free(entries->strangers_room.freed);
         free(entries);

@@ -15,8 +15,9 @@
 #ifndef CELADON_BRIDGE_ENTRY_H
 #define CELADON_BRIDGE_ENTRY_H
 
+#include "bridge/api/auth.h"
+#include "bridge/api/token.h"
 #include "bridge/config/admin_address.h"
-#include "bridge/entry/guard.h"
 #include "bridge/entry/replies.h"
 #include "bridge/entry/tally.h"
 #include "bridge/route/fleet.h"
@@ -38,11 +39,24 @@ typedef struct bridge_outlet {
         bridge_replies replies;
 } bridge_outlet;
 
+/* A place of a secret, and what was there lately. */
+typedef struct bridge_guard_secret {
+        bridge_auth_config place;
+        bridge_token_cache cache;
+} bridge_guard_secret;
+
+/* Who may send the requests of a route: whoever has a secret, or signs with one. */
+typedef struct bridge_guard {
+        const bridge_guard_config *config; /* borrowed */
+        bridge_guard_secret *secrets;      /* owned */
+        size_t secrets_n;
+} bridge_guard;
+
 /* A route from HTTP at work. */
 typedef struct bridge_entry {
         const bridge_entry_config *config; /* borrowed */
         bridge_outlet *outlet;             /* a reference */
-        bridge_guard guard;                /* who may send its requests */
+        bridge_guard guard;                /* owned */
         bridge_tally *tally;               /* a reference */
         cel_notifier *notifier;            /* owned; NULL: its messages are no notifications */
         cel_rpc_client *rpc;               /* owned; NULL: its requests are no RPC */

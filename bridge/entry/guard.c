@@ -5,7 +5,6 @@
 #include "bridge/api/follow.h"
 #include "bridge/api/signature.h"
 #include "bridge/config/admin_address.h"
-#include "bridge/text/wall_time.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -92,7 +91,7 @@ static bool find_secret(cel_ctx *ctx, bridge_incoming *in, const char *sent)
                 if (r >= 0)
                         r = sent ? is_bearer(token->value, sent) : bridge_webhook_is_signed(in, token->value);
                 if (r < 0)
-                        return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "");
+                        return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
                 found |= r > 0;
         }
         return found ||
@@ -124,27 +123,23 @@ bool bridge_guard_check_page(const bridge_http_config *http, bridge_incoming *in
                         in, BRIDGE_PROBLEM_FOREIGN,
                         "ask for this host as localhost, by its address, or as \"url\" in \"http\" says");
         if (origin && !(http->url && strstr(origin, "://") && bridge_is_same_origin(http->url, origin)))
-                return bridge_problem_set(in, BRIDGE_PROBLEM_FOREIGN, "");
+                return bridge_problem_set(in, BRIDGE_PROBLEM_FOREIGN, NULL);
         return !site || strcmp(site, "same-origin") == 0 || strcmp(site, "none") == 0 ||
-               bridge_problem_set(in, BRIDGE_PROBLEM_FOREIGN, "");
-}
-
-static bool check_bearer(cel_ctx *ctx, bridge_incoming *in)
-{
-        static const char scheme[] = "Bearer ";
-        const char *sent = bridge_http_head_get(&in->request->head, "Authorization");
-
-        if (!sent || strncasecmp(sent, scheme, strlen(scheme)) != 0)
-                return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS,
-                                          "send \"Authorization: Bearer\" and a secret");
-        sent += strlen(scheme);
-        return find_secret(ctx, in, sent + strspn(sent, " "));
+               bridge_problem_set(in, BRIDGE_PROBLEM_FOREIGN, NULL);
 }
 
 bool bridge_guard_check_head(cel_ctx *ctx, bridge_incoming *in)
 {
-        return (in->entry->guard.config->kind != BRIDGE_GUARD_BEARER || check_bearer(ctx, in)) &&
-               bridge_webhook_read_head(in, bridge_time_of_day_ms() / 1000);
+        static const char scheme[] = "Bearer ";
+
+        if (in->entry->guard.config->kind != BRIDGE_GUARD_BEARER)
+                return bridge_webhook_read_head(in);
+        const char *sent = bridge_http_head_get(&in->request->head, "Authorization");
+        if (!sent || strncasecmp(sent, scheme, strlen(scheme)) != 0)
+                return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS,
+                                          "send \"Authorization: Bearer\" and a secret");
+        sent += strlen(scheme);
+        return find_secret(ctx, in, sent + strspn(sent, " ")) && bridge_webhook_read_head(in);
 }
 
 bool bridge_guard_check_body(cel_ctx *ctx, bridge_incoming *in)

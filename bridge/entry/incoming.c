@@ -4,31 +4,17 @@
 #include "base/uuid.h"
 #include "bridge/route/journal.h"
 
-#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { COPIES = 2 }; /* of a body: as it came, and as it is sent */
 
 static const char no_room[] = "\"mem_max\" has no room for the body";
 
-static bool find_route(bridge_incoming *in)
-{
-        bridge_entry_set *set = in->entries->set;
-        const bridge_config *config = set->generation->config;
-        const bridge_entry_config *found = bridge_entry_find(config, in);
-
-        if (!found)
-                return false;
-        in->entry = &set->all[found - config->entries];
-        in->entry->tally->inflight++;
-        return true;
-}
-
 /* A body finds its room while it comes, for a slow client may have announced more than it ever sends. */
 static bool read_body(cel_ctx *ctx, bridge_incoming *in)
 {
-        bool is_stranger = in->entry->guard.config->kind >=
-                           BRIDGE_GUARD_STANDARD; /* until the body is there */
+        bool is_stranger = in->entry->guard.config->kind >= BRIDGE_GUARD_STANDARD; /* so far */
         size_t enough = BRIDGE_ROOM_SMALL_BYTES;
         cel_time begun = cel_ctx_now(ctx);
         int r;
@@ -44,7 +30,7 @@ static bool read_body(cel_ctx *ctx, bridge_incoming *in)
                         return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, no_room);
         }
         if (r == CEL_ECLOSED)
-                bridge_problem_set(in, BRIDGE_PROBLEM_GONE, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_GONE, NULL);
         if (r == 0)
                 bridge_tally_phase(in->entry->tally, BRIDGE_ANSWER_BODY, begun, cel_ctx_now(ctx));
         return r == 0;
@@ -71,42 +57,48 @@ static int pass_on(cel_ctx *ctx, void *arg)
         cel_time begun = cel_ctx_now(ctx);
         CEL_WITHIN_MS(ctx, in->entry->config->timeout_ms);
 
-        if (make_message(ctx, in) && bridge_entry_await_turn(ctx, in)) { /* others came while the body did */
+        if (make_message(ctx, in) && bridge_entry_await_turn(ctx, in)) {
                 in->entry->waiting++;
-                if (bridge_entry_is_call(in->entry->config))
-                        bridge_entry_call(ctx, in);
-                else
+                if (!bridge_entry_is_call(in->entry->config))
                         bridge_entry_publish(ctx, in);
+                else if (in->entry->rpc)
+                        bridge_entry_call_method(ctx, in);
+                else
+                        bridge_entry_ask(ctx, in);
                 in->entry->waiting--;
         }
-        bridge_entry_message_fini(&in->message);
         bridge_tally_phase(in->entry->tally, BRIDGE_ANSWER_BROKER, begun, cel_ctx_now(ctx));
         return 0;
 }
 
-/* The head is looked at first, so strangers cost no more than that, and a broker that is away costs no body. */
-static void follow(cel_ctx *ctx, bridge_incoming *in)
+/* The head is looked at first, so strangers cost no more than that, and a broker that is away costs no large body. A small one is read in any
+ * case: its connection then outlasts a 503. */
+static void follow_request(cel_ctx *ctx, bridge_incoming *in)
 {
-        const bridge_http_config *http = &in->entries->set->generation->config->http;
-        bool is_found = find_route(in);
+        const bridge_config *config = in->entries->set->generation->config;
+        const bridge_entry_config *found = bridge_entry_find(config, in);
+        const bridge_http_head *head = &in->request->head;
+        bool is_small = !head->is_chunked && !head->expects_continue &&
+                        head->body_bytes <= BRIDGE_ROOM_SMALL_BYTES;
 
-        if (!bridge_guard_check_page(http, in)) {
+        if (found) {
+                in->entry = &in->entries->set->all[found - config->entries];
+                in->entry->tally->inflight++;
+        }
+        if (!bridge_guard_check_page(&config->http, in)) {
                 bridge_text_fini(&in->request->answer.fields); /* no page may ask, either */
                 bridge_text_fini(&in->request->answer.body);
                 return;
         }
-        if (!is_found || in->request->answer.status != 0 || !bridge_guard_check_head(ctx, in) ||
-            !bridge_entry_await_turn(ctx, in) || !read_body(ctx, in) || !bridge_guard_check_body(ctx, in) ||
-            bridge_challenge_answer_body(in))
+        if (!found || in->request->answer.status != 0 || !bridge_guard_check_head(ctx, in) ||
+            !(is_small || bridge_entry_await_turn(ctx, in)) || !read_body(ctx, in) ||
+            !bridge_guard_check_body(ctx, in) || bridge_challenge_answer_body(in))
                 return;
-        if (!bridge_entry_is_call(in->entry->config)) {
-                pass_on(ctx, in);
-                return;
-        }
-        /* An answer may take long. A client that leaves meanwhile frees its place. */
-        int r = bridge_http_attend(ctx, in->request, pass_on, in);
+        /* The answer to a call may take long. A client that leaves meanwhile frees its place. */
+        int r = bridge_entry_is_call(found) ? bridge_http_attend(ctx, in->request, pass_on, in)
+                                            : pass_on(ctx, in);
         if (r < 0)
-                bridge_problem_set(in, r == CEL_ECLOSED ? BRIDGE_PROBLEM_GONE : BRIDGE_PROBLEM_BUSY, "");
+                bridge_problem_set(in, r == CEL_ECLOSED ? BRIDGE_PROBLEM_GONE : BRIDGE_PROBLEM_BUSY, NULL);
 }
 
 /* --- The answer ------------------------------------------------------------------------------- */
@@ -125,15 +117,14 @@ static void put_id(bridge_incoming *in)
 {
         bridge_http_answer *answer = &in->request->answer;
         bool has_id = !in->entry->config->rpc.cast;
-        int status = (int)in->entry->config->status;
 
-        if (bridge_entry_is_cloudevent(in)) {
-                answer->status = status;
+        answer->status = (int)in->entry->config->status;
+        if (in->is_cloudevent) {
                 if (has_id && !bridge_has_control(in->id, strlen(in->id)))
                         bridge_text_printf(&answer->fields, "X-Celadon-Id: %s\r\n", in->id);
                 return;
         }
-        bridge_answer_begin(answer, status, "application/json");
+        answer->type = "application/json";
         if (has_id)
                 bridge_text_put_member(&answer->body, "id", in->id);
         bridge_text_puts(&answer->body, has_id ? "}" : "{}");
@@ -144,7 +135,7 @@ static void log_answer(const bridge_incoming *in, int status, int64_t ms)
         const bridge_fleet *fleet = in->entries->fleet;
         const bridge_entry_outcome *outcome = &in->outcome;
         const char *method = in->request->head.method,
-                   *why = *outcome->reason ? outcome->reason : outcome->detail;
+                   *why = outcome->reason.n > 0 ? outcome->reason.bytes : outcome->detail;
         bool is_failure = outcome->problem && status >= 500;
         cel_log_level level = is_failure ? CEL_LOG_WARN : CEL_LOG_INFO;
 
@@ -155,7 +146,7 @@ static void log_answer(const bridge_incoming *in, int status, int64_t ms)
         cel_log(level, NULL, "BRIDGE-REQUEST", "route=%s method=%s status=%d code=%s ms=%lld id=%s%s%s",
                 in->entry ? in->entry->config->name : "", method ? method : "", status,
                 bridge_problem_code(outcome->problem), (long long)ms, bridge_log_text(in->id).text,
-                *why ? ": " : "", why);
+                why ? ": " : "", why ? why : "");
 }
 
 /* Count and log the end of a request. */
@@ -173,32 +164,46 @@ static void note_answer(const bridge_incoming *in, cel_time begun, cel_time now)
         log_answer(in, status, (now.ns - begun.ns) / CEL_NS_PER_MS);
 }
 
+void bridge_incoming_fini(bridge_incoming *in)
+{
+        free(in->signed_before.bytes);
+        free(in->body.bytes);
+        cel_headers_free(in->message.headers);
+        free(in->message.key.bytes);
+        free(in->message.whole.bytes);
+        free(in->message.reply);
+        free(in->outcome.reason.bytes);
+        free(in->outcome.detail);
+}
+
 void bridge_entry_answer(cel_ctx *ctx, bridge_http_request *request, void *arg)
 {
         bridge_entries *entries = arg;
         bridge_entry_set *set = entries->set;
         bridge_http_answer *answer = &request->answer;
-        bridge_incoming in = {.entries = entries, .request = request, .share.room = &entries->room};
+        bridge_incoming in = {.entries = entries,
+                              .request = request,
+                              .share.room = &entries->room,
+                              .outcome.reason.bytes_max = SIZE_MAX / 2};
         cel_time begun = cel_ctx_now(ctx);
 
         set->refs++;
         cel__uuid_dashed(in.id);
         if (!request->refusal)
-                follow(ctx, &in);
+                follow_request(ctx, &in);
         if (in.outcome.problem == BRIDGE_PROBLEM_GONE && cel_ctx_canceled(ctx)) /* not the client */
-                bridge_problem_set(&in, BRIDGE_PROBLEM_STOPPING, "");
+                bridge_problem_set(&in, BRIDGE_PROBLEM_STOPPING, NULL);
         if (request->refusal == 413 && in.entry)
                 bridge_entry_too_large(&in);
         else if (request->refusal)
-                bridge_problem_set(&in, problem_of(request->refusal), request->why);
+                bridge_problem_set(&in, problem_of(request->refusal), "%s", request->why);
         if (in.outcome.problem)
                 bridge_problem_answer(&in);
         else if (!answer->status)
                 put_id(&in);
-        bridge_text_puts(&answer->fields, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
         note_answer(&in, begun, cel_ctx_now(ctx));
-        bridge_text_fini(&in.body);
-        bridge_entry_set_unref(ctx, entries, set);
+        bridge_incoming_fini(&in);
+        bridge_entry_set_unref(ctx, set);
 
         if (answer->body.n <= BRIDGE_ROOM_SMALL_BYTES)
                 bridge_room_set(&in.share, 0);

@@ -13,6 +13,8 @@ enum {
         BRIDGE_ENTRY_TEXT_BYTES = 256, /* of a message's property; AMQP has no longer ones */
 };
 
+#define BRIDGE_ENTRY_FORM_TYPE "application/x-www-form-urlencoded"
+
 /* The routes of one configuration. A request goes by the configuration that is in force when its head has come, so this lives as long as a
  * request goes by it. */
 typedef struct bridge_entry_set {
@@ -36,7 +38,7 @@ struct bridge_entries {
 /* The message that a request becomes. */
 typedef struct bridge_entry_message {
         cel_message message;  /* borrows all from the request, its body and this */
-        cel_headers *headers; /* owned */
+        cel_headers *headers; /* owned; NULL: it has none */
         bridge_text key;      /* its routing key, a notification's event type, or an RPC's server */
         bridge_text whole;    /* a notification or RPC, as <celadon/text.h> wants it; empty: it is neither */
         bool has_path_in_key; /* which is the client's choice in part */
@@ -52,27 +54,37 @@ struct bridge_incoming {
 
         /* Of the message, by which its readers know it: an id, which each has, and a type, or "". */
         char id[BRIDGE_ENTRY_TEXT_BYTES], type[BRIDGE_ENTRY_TEXT_BYTES];
+        bool is_cloudevent; /* or a batch of them; known when its body is there */
 
         /* Of a signed request: its signatures, borrowed from the head, and the text that is signed before the body. */
         const char *signatures;
-        char signed_before[BRIDGE_ENTRY_TEXT_BYTES + 32];
+        bridge_text signed_before; /* owned */
 
-        bridge_text body; /* owned */
-        bridge_entry_message message;
-        bridge_room_share share; /* of the body, and then of a call's answer */
+        bridge_text body;             /* owned */
+        bridge_entry_message message; /* owned */
+        bridge_room_share share;      /* of the body, and then of a call's answer */
         bridge_entry_outcome outcome;
 };
 
+void bridge_incoming_fini(bridge_incoming *in);
+
 /* Have one reference less to `set`; NULL is fine. */
-void bridge_entry_set_unref(cel_ctx *ctx, bridge_entries *entries, bridge_entry_set *set);
+void bridge_entry_set_unref(cel_ctx *ctx, bridge_entry_set *set);
 
 /* A broker has refused a message or a queue. One in a file says nothing of itself, so it is looked at until it can be opened. */
-void bridge_outlet_doubt(cel_ctx *ctx, bridge_entries *entries, bridge_outlet *outlet);
+void bridge_outlet_doubt(cel_ctx *ctx, bridge_outlet *outlet);
 
 /* As on_request() of bridge_http_options; `entries` is a bridge_entries. */
 void bridge_entry_answer(cel_ctx *ctx, bridge_http_request *request, void *entries);
 
 /* --- guard.c ---------------------------------------------------------------------------------- */
+
+/* Read the secrets of a route, which shares them in `places` with others. Those that change are read again while requests come.
+ * Owns:   bridge_guard_fini() it in any case.
+ * Errors: CEL_EAUTH: one cannot be read, the ctx has the text; CEL_ENOMEM. */
+int bridge_guard_init(cel_ctx *ctx, bridge_guard *guard, const bridge_guard_config *config, const char *route,
+                      bridge_token_place **places);
+void bridge_guard_fini(bridge_guard *guard);
 
 /* Does no browser send it for the page of somebody else? Its route may be missing. */
 bool bridge_guard_check_page(const bridge_http_config *http, bridge_incoming *in);
@@ -85,28 +97,24 @@ bool bridge_guard_check_body(cel_ctx *ctx, bridge_incoming *in);
 
 /* --- challenge.c: no I/O, no clock ------------------------------------------------------------- */
 
-/* Does its sender only ask whether the address is right, as far as the head tells? Then that is answered. */
-bool bridge_challenge_answer_head(bridge_incoming *in, const bridge_entry_config *entry);
+/* If the head only asks whether the address is right, answer that, and return the route that is asked. The query is used up. */
+const bridge_entry_config *bridge_challenge_answer_head(const bridge_config *config, bridge_incoming *in);
 
-/* The same for a body. Also true if that cannot be found out, as the outcome says. */
+/* Has the body asked so, and is answered? Also true if that cannot be found out, as the outcome says. */
 bool bridge_challenge_answer_body(bridge_incoming *in);
 
 /* --- cloudevent.c: no I/O, no clock ------------------------------------------------------------ */
 
-/* Is it a CloudEvent, or a batch of them? */
-bool bridge_entry_is_cloudevent(const bridge_incoming *in);
-
-/* Read id and type, of which the id is its source's and its own. An Idempotency-Key goes before that. */
+/* Find out whether the request is one. Unless it is signed, read its type, and its source and id as the id; an Idempotency-Key goes before those. */
 bool bridge_entry_read_cloudevent(bridge_incoming *in);
 
-/* Put the attributes that are headers into those of the message.
- * Errors: CEL_EINVAL: no message can have one; as cel_headers_set_str(). */
-int bridge_entry_put_attributes(const bridge_incoming *in, cel_headers *headers);
+/* Put the attributes that are headers into those of the message. */
+void bridge_entry_put_attributes(bridge_incoming *in);
 
-/* --- webhook.c: no I/O, no clock -------------------------------------------------------------- */
+/* --- webhook.c: no I/O ------------------------------------------------------------------------ */
 
 /* Read id, type and signatures, as far as the head has them. Without an id there, the one from before stays. */
-bool bridge_webhook_read_head(bridge_incoming *in, int64_t now_s);
+bool bridge_webhook_read_head(bridge_incoming *in);
 
 /* Has it a signature by this secret? Returns 1 or 0.
  * Errors: CEL_ENOMEM. */
@@ -131,12 +139,17 @@ bool bridge_entry_get_member(bridge_incoming *in, const char *name, char **ret_t
  * status if the request was a question to the route. */
 const bridge_entry_config *bridge_entry_find(const bridge_config *config, bridge_incoming *in);
 
+/* Does its Content-Type begin like this? */
+bool bridge_entry_has_type(const bridge_incoming *in, const char *type);
+
+/* Give the message a header. `value` is NULL if there was no memory for it. If it fails, the outcome says so. */
+void bridge_entry_put_header(bridge_incoming *in, const char *name, const char *value);
+
 /* The body is larger than the route's messages may be. */
 void bridge_entry_too_large(bridge_incoming *in);
 
-/* Make in->message, which is the caller's to end in any case. */
+/* Make in->message. */
 bool bridge_entry_message_make(bridge_incoming *in);
-void bridge_entry_message_fini(bridge_entry_message *message);
 
 /* --- publish.c -------------------------------------------------------------------------------- */
 
@@ -159,9 +172,11 @@ int bridge_entry_declare(cel_ctx *ctx, const bridge_entry *entry);
 
 /* --- call.c ----------------------------------------------------------------------------------- */
 
-/* Publish the message, and answer with what the service behind the broker says: by a reply, or as an oslo.messaging server. The body is freed
- * as soon as the broker has it.
+/* Publish the message, and answer with the reply. The body is freed as soon as the broker has it.
  * Waits:  for the broker, the service and room for its answer, the deadline or cancellation. */
-void bridge_entry_call(cel_ctx *ctx, bridge_incoming *in);
+void bridge_entry_ask(cel_ctx *ctx, bridge_incoming *in);
+
+/* Likewise, with what an oslo.messaging server says. */
+void bridge_entry_call_method(cel_ctx *ctx, bridge_incoming *in);
 
 #endif

@@ -7,11 +7,11 @@
 #include "bridge/text/text.h"
 #include "bridge/text/wall_time.h"
 #include "wire/body.h"
+#include "wire/headers.h"
 #include "wire/json_simple.h"
 
 #include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -19,27 +19,19 @@ enum { PERSISTENT = 2, HEADER_BYTES_MAX = 32 * 1024 };
 
 /* --- The request ------------------------------------------------------------------------------ */
 
-/* HEAD is GET whose answer has no body. */
-static bool is_method_of(const bridge_entry_config *entry, const char *method)
-{
-        return strcmp(entry->method, strcmp(method, "HEAD") == 0 ? "GET" : method) == 0;
-}
-
 const bridge_entry_config *bridge_entry_find(const bridge_config *config, bridge_incoming *in)
 {
         const bridge_http_head *head = &in->request->head;
         const char *problem = bridge_entry_path_cut(head->path, &in->path);
-        char detail[100], methods[64] = "";
+        const bridge_entry_config *asked = problem ? NULL : bridge_challenge_answer_head(config, in);
+        const char *method = strcmp(head->method, "HEAD") == 0 ? "GET" : head->method;
+        char methods[64] = "";
 
-        for (size_t i = 0; i < config->entries_n && !problem; i++)
-                if (bridge_entry_path_fits(&config->entries[i].segments, &in->path) &&
-                    bridge_challenge_answer_head(in, &config->entries[i]))
-                        return &config->entries[i];
-        if (!problem && head->query)
-                problem = "it has a query, which means nothing here";
-        if (problem) {
-                snprintf(detail, sizeof(detail), "the path cannot be used: %s", problem);
-                bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, detail);
+        if (asked)
+                return asked;
+        if (problem || head->query) {
+                bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, "the path cannot be used: %s",
+                                   problem ? problem : "it has a query, which means nothing here");
                 return NULL;
         }
         for (size_t i = 0; i < config->entries_n; i++) {
@@ -47,7 +39,7 @@ const bridge_entry_config *bridge_entry_find(const bridge_config *config, bridge
 
                 if (!bridge_entry_path_fits(&entry->segments, &in->path))
                         continue;
-                if (is_method_of(entry, head->method))
+                if (strcmp(entry->method, method) == 0)
                         return entry;
                 if (!strstr(methods, entry->method))
                         snprintf(methods + strlen(methods), sizeof(methods) - strlen(methods), "%s%s",
@@ -55,15 +47,24 @@ const bridge_entry_config *bridge_entry_find(const bridge_config *config, bridge
         }
         if (*methods)
                 bridge_text_printf(&in->request->answer.fields, "Allow: %s\r\n", methods);
-        bridge_problem_set(in, *methods ? BRIDGE_PROBLEM_METHOD : BRIDGE_PROBLEM_NO_ROUTE, "");
+        bridge_problem_set(in, *methods ? BRIDGE_PROBLEM_METHOD : BRIDGE_PROBLEM_NO_ROUTE, NULL);
         return NULL;
 }
 
-/* The first problem is the one that counts. */
-static void refuse(bridge_incoming *in, const char *detail)
+bool bridge_entry_has_type(const bridge_incoming *in, const char *type)
 {
-        if (!in->outcome.problem)
-                bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, detail);
+        const char *sent = bridge_http_head_get(&in->request->head, "Content-Type");
+
+        return sent && strncasecmp(sent, type, strlen(type)) == 0;
+}
+
+/* No message can be made, for want of memory if `error` says so, or else as `detail` says. The first problem is the one that counts. Returns false. */
+static bool refuse_message(bridge_incoming *in, int error, const char *detail)
+{
+        if (in->outcome.problem)
+                return false;
+        return error == CEL_ENOMEM ? bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL)
+                                   : bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, "%s", detail);
 }
 
 /* --- Places ----------------------------------------------------------------------------------- */
@@ -102,55 +103,56 @@ static void put_key(bridge_incoming *in, const char *text)
         put_with_places(&made->key, text, in);
         made->message.routing_key = made->key.bytes;
         made->has_path_in_key = strchr(text, '{') != NULL;
-        if (made->key.error == CEL_ENOMEM)
-                in->outcome.problem = BRIDGE_PROBLEM_BUSY;
         if (made->has_dot && in->entry->config->routing_key)
-                refuse(in, "the part of the path that belongs to the routing key has a dot");
+                refuse_message(in, CEL_EINVAL,
+                               "the part of the path that belongs to the routing key has a dot");
         if (made->key.error)
-                refuse(in, "the part of the path that belongs to the routing key, event type or server "
-                           "is too long: 255 bytes are possible");
+                refuse_message(in, made->key.error,
+                               "the part of the path that belongs to the routing key, event type or server "
+                               "is too long: 255 bytes are possible");
 }
 
 /* --- Headers ---------------------------------------------------------------------------------- */
 
-static int put_trace(const bridge_http_head *head, cel_headers *headers)
-{
-        const char *parent = bridge_http_head_get(head, "traceparent"),
-                   *state = bridge_http_head_get(head, "tracestate");
+static const char bad_header[] = "a header has a value that no message can have";
 
-        if (!bridge_trace_is_parent(parent) || (state && !bridge_is_utf8(state)))
-                return 0;
-        int r = cel_headers_set_str(headers, "traceparent", parent);
-        return r >= 0 && state && *state ? cel_headers_set_str(headers, "tracestate", state) : r;
+void bridge_entry_put_header(bridge_incoming *in, const char *name, const char *value)
+{
+        int r = !value ? CEL_ENOMEM : bridge_is_utf8(value) ? 0 : CEL_EINVAL;
+
+        if (r >= 0 && !in->message.headers)
+                r = cel_headers_new(&in->message.headers);
+        if (r >= 0)
+                r = cel_headers_set_str(in->message.headers, name, value);
+        if (r < 0)
+                refuse_message(in, r, bad_header);
 }
 
 /* A header whose value is empty, since the request has none, is left out. */
 static void put_headers(bridge_incoming *in)
 {
+        static const cel_headers none; /* readers find a table in any case */
         const bridge_entry_config *entry = in->entry->config;
-        bridge_entry_message *made = &in->message;
-        int r = cel_headers_new(&made->headers);
+        const char *parent = bridge_http_head_get(&in->request->head, "traceparent"),
+                   *state = bridge_http_head_get(&in->request->head, "tracestate");
 
-        if (r >= 0)
-                r = put_trace(&in->request->head, made->headers);
-        if (r >= 0)
-                r = bridge_entry_put_attributes(in, made->headers);
-        for (size_t i = 0; i < entry->headers_n && r >= 0; i++) {
+        if (bridge_trace_is_parent(parent) && (!state || bridge_is_utf8(state))) {
+                bridge_entry_put_header(in, "traceparent", parent);
+                if (state && *state)
+                        bridge_entry_put_header(in, "tracestate", state);
+        }
+        bridge_entry_put_attributes(in);
+        for (size_t i = 0; i < entry->headers_n; i++) {
                 bridge_text value = {.bytes_max = HEADER_BYTES_MAX};
 
                 put_with_places(&value, entry->headers[i].value, in);
-                r = value.error;
-                if (r >= 0 && value.n > 0 && !bridge_is_utf8(value.bytes))
-                        r = CEL_EINVAL;
-                if (r >= 0 && value.n > 0)
-                        r = cel_headers_set_str(made->headers, entry->headers[i].name, value.bytes);
+                if (value.error)
+                        refuse_message(in, value.error, bad_header);
+                else if (value.n > 0)
+                        bridge_entry_put_header(in, entry->headers[i].name, value.bytes);
                 bridge_text_fini(&value);
         }
-        made->message.headers = made->headers;
-        if (r == CEL_ENOMEM)
-                in->outcome.problem = BRIDGE_PROBLEM_BUSY;
-        else if (r < 0)
-                refuse(in, "a header has a value that no message can have");
+        in->message.message.headers = in->message.headers ? in->message.headers : &none;
 }
 
 /* --- For oslo.messaging ------------------------------------------------------------------------ */
@@ -159,11 +161,8 @@ static void put_headers(bridge_incoming *in)
 static void put_body(bridge_text *text, const char *name, const bridge_text *body)
 {
         bridge_text_printf(text, ",\"%s\":", name);
-        if (body->n > 0)
-                bridge_text_put(text, body->bytes, body->n);
-        else
-                bridge_text_puts(text, "{}");
-        bridge_text_puts(text, "}");
+        bridge_text_put(text, body->bytes, body->n);
+        bridge_text_puts(text, body->n > 0 ? "}" : "{}}");
 }
 
 static void put_notification(bridge_incoming *in)
@@ -233,15 +232,14 @@ static int is_json(const bridge_text *body, bool only_object)
 }
 
 /* `curl -d` calls everything a form. A form that is one has no brace or bracket in front: it would be encoded. */
-static const char *type_of(bridge_incoming *in)
+static const char *content_type_of(bridge_incoming *in)
 {
-        static const char form[] = "application/x-www-form-urlencoded";
         const char *type = bridge_http_head_get(&in->request->head, "Content-Type"),
                    *first = in->body.bytes + strspn(in->body.bytes, " \t\r\n");
 
         if (!type || !*type)
                 return NULL;
-        if (strncasecmp(type, form, strlen(form)) != 0 || (*first != '{' && *first != '[') ||
+        if ((*first != '{' && *first != '[') || !bridge_entry_has_type(in, BRIDGE_ENTRY_FORM_TYPE) ||
             !has_room_for_json(in))
                 return type;
         int r = is_json(&in->body, false);
@@ -251,7 +249,7 @@ static const char *type_of(bridge_incoming *in)
 }
 
 /* Have the body as text in UTF-8, as JSON has to be, whatever its head says of compression and character set. */
-static bool unpack(bridge_incoming *in)
+static bool unpack_body(bridge_incoming *in)
 {
         const cel_message message = {
                 .content_type = bridge_http_head_get(&in->request->head, "Content-Type"),
@@ -276,10 +274,8 @@ static bool unpack(bridge_incoming *in)
         cel__buf_fini(&plain);
         if (r == CEL_ETOOBIG)
                 bridge_entry_too_large(in);
-        else if (r == CEL_ENOMEM)
-                in->outcome.problem = BRIDGE_PROBLEM_BUSY;
         else if (r < 0)
-                refuse(in, why);
+                refuse_message(in, r, why);
         return r >= 0;
 }
 
@@ -290,27 +286,22 @@ static bool check_json(bridge_incoming *in)
 
         if (!bridge_entry_wants_json(in->entry->config) || (is_rpc && in->body.n == 0))
                 return true;
-        if (!unpack(in))
+        if (!unpack_body(in))
                 return false;
         if (!has_room_for_json(in))
                 return bridge_problem_set(in, BRIDGE_PROBLEM_TOO_LARGE,
                                           "\"mem_max\" has no room for so much JSON");
         int r = is_json(&in->body, is_rpc);
-        if (r < 0)
-                in->outcome.problem = BRIDGE_PROBLEM_BUSY;
-        else if (r == 0)
-                refuse(in, is_rpc ? "the body is no JSON object in UTF-8, or has more than 16 levels"
-                                  : "the body is no JSON in UTF-8, or has more than 16 levels");
-        return r > 0;
+        return r > 0 ||
+               refuse_message(in, r,
+                              is_rpc ? "the body is no JSON object in UTF-8, or has more than 16 levels"
+                                     : "the body is no JSON in UTF-8, or has more than 16 levels");
 }
 
 void bridge_entry_too_large(bridge_incoming *in)
 {
-        char detail[80];
-
-        snprintf(detail, sizeof(detail), "\"max_message\" of this route is %zu bytes",
-                 in->entry->config->message_bytes_max);
-        bridge_problem_set(in, BRIDGE_PROBLEM_TOO_LARGE, detail);
+        bridge_problem_set(in, BRIDGE_PROBLEM_TOO_LARGE, "\"max_message\" of this route is %zu bytes",
+                           in->entry->config->message_bytes_max);
 }
 
 bool bridge_entry_message_make(bridge_incoming *in)
@@ -322,12 +313,11 @@ bool bridge_entry_message_make(bridge_incoming *in)
                                                : entry->rpc.server;
         bridge_entry_message *made = &in->message;
 
-        *made = (bridge_entry_message){0};
         if (!check_json(in))
                 return false;
         *made = (bridge_entry_message){.message = {.exchange = entry->exchange,
                                                    .routing_key = entry->queue,
-                                                   .content_type = type_of(in),
+                                                   .content_type = content_type_of(in),
                                                    .content_encoding = coding && *coding ? coding : NULL,
                                                    .message_id = in->id,
                                                    .type = *in->type ? in->type : NULL,
@@ -349,14 +339,7 @@ bool bridge_entry_message_make(bridge_incoming *in)
         if (made->whole.error)
                 in->outcome.problem = BRIDGE_PROBLEM_BUSY;
         if (!bridge_entry_fits(made->message.content_type) || !bridge_entry_fits(coding))
-                refuse(in, "Content-Type or Content-Encoding has more than 255 bytes, or is no UTF-8");
+                refuse_message(in, CEL_EINVAL,
+                               "Content-Type or Content-Encoding has more than 255 bytes, or is no UTF-8");
         return !in->outcome.problem;
-}
-
-void bridge_entry_message_fini(bridge_entry_message *message)
-{
-        cel_headers_free(message->headers);
-        bridge_text_fini(&message->key);
-        bridge_text_fini(&message->whole);
-        free(message->reply);
 }

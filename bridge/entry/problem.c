@@ -3,8 +3,9 @@
 
 #include "base/random.h"
 
+#include <stdarg.h>
 #include <stdio.h>
-#include <string.h>
+#include <stdlib.h>
 
 enum { RETRY_S_MAX = 5 };
 
@@ -18,10 +19,16 @@ static const struct {
 #undef X
 };
 
-bool bridge_problem_set(bridge_incoming *in, bridge_problem problem, const char *detail)
+bool bridge_problem_set(bridge_incoming *in, bridge_problem problem, const char *format, ...)
 {
+        va_list arguments;
+
         in->outcome.problem = problem;
-        snprintf(in->outcome.detail, sizeof(in->outcome.detail), "%s", detail);
+        free(in->outcome.detail);
+        va_start(arguments, format);
+        if (!format || vasprintf(&in->outcome.detail, format, arguments) < 0)
+                in->outcome.detail = NULL;
+        va_end(arguments);
         return false;
 }
 
@@ -30,19 +37,13 @@ const char *bridge_problem_code(bridge_problem problem)
         return problems[problem].code;
 }
 
-void bridge_answer_begin(bridge_http_answer *answer, int status, const char *type)
-{
-        answer->status = status;
-        bridge_text_printf(&answer->fields, "Content-Type: %s\r\n", type);
-}
-
 void bridge_problem_answer(const bridge_incoming *in)
 {
         const bridge_entry_outcome *outcome = &in->outcome;
         bridge_http_answer *answer = &in->request->answer;
 
-        bridge_answer_begin(answer, outcome->status ? outcome->status : problems[outcome->problem].status,
-                            "application/problem+json");
+        answer->status = outcome->status ? outcome->status : problems[outcome->problem].status;
+        answer->type = "application/problem+json";
         if (answer->status == 503) /* clients that were refused at once do not come back at once */
                 bridge_text_printf(&answer->fields, "Retry-After: %u\r\n", 1 + cel__random() % RETRY_S_MAX);
         if (outcome->problem == BRIDGE_PROBLEM_CREDENTIALS)
@@ -53,8 +54,8 @@ void bridge_problem_answer(const bridge_incoming *in)
         bridge_text_printf(&answer->body, "{\"status\":%d", answer->status);
         bridge_text_put_member(&answer->body, "code", problems[outcome->problem].code);
         bridge_text_put_member(&answer->body, "title",
-                               *outcome->title ? outcome->title : problems[outcome->problem].title);
-        if (*outcome->detail)
+                               outcome->title ? outcome->title : problems[outcome->problem].title);
+        if (outcome->detail)
                 bridge_text_put_member(&answer->body, "detail", outcome->detail);
         bridge_text_put_member(&answer->body, "id", in->id);
         bridge_text_put_member(&answer->body, "stored", outcome->maybe_stored ? "perhaps" : "no");

@@ -20,19 +20,17 @@ typedef struct bridge_incoming bridge_incoming;
 /* The end of a request. */
 typedef struct bridge_entry_outcome {
         bridge_problem problem;
-        int status;        /* 0: the usual one of this problem */
-        bool maybe_stored; /* the message may be in a queue all the same */
-        char title[128];   /* "": the usual one of this problem */
-        char detail[1024]; /* a sentence; "": there is no more to say */
-        char reason[1300]; /* what only the log has; "": no more than the detail */
+        int status;         /* 0: the usual one of this problem */
+        bool maybe_stored;  /* the message may be in a queue all the same */
+        const char *title;  /* borrowed; NULL: the usual one of this problem */
+        char *detail;       /* owned; a sentence; NULL: there is no more to say, or no memory for it */
+        bridge_text reason; /* what only the log has; empty: no more than the detail */
 } bridge_entry_outcome;
 
-/* Returns false, for functions that return whether a request may go on. */
-bool bridge_problem_set(bridge_incoming *in, bridge_problem problem, const char *detail);
+/* `format` is that of the detail; NULL: there is none. Returns false, for functions that return whether a request may go on. */
+bool bridge_problem_set(bridge_incoming *in, bridge_problem problem, const char *format, ...)
+        CEL_PRINTF(3, 4);
 const char *bridge_problem_code(bridge_problem problem);
-
-/* The answer has this status, and a body of this type. */
-void bridge_answer_begin(bridge_http_answer *answer, int status, const char *type);
 
 /* Answer with the problem that the request's outcome has. */
 void bridge_problem_answer(const bridge_incoming *in);

@@ -56,7 +56,7 @@ void bridge_entry_tell_refusal(cel_ctx *ctx, bridge_incoming *in, int error)
                                                               : BRIDGE_PROBLEM_UNUSABLE;
         bridge_problem_set(in, entry->refused, in_log);
         if (error != CEL_ENOTFOUND) /* an exchange or a server, which others need not have */
-                bridge_outlet_doubt(ctx, in->entries, entry->outlet);
+                bridge_outlet_doubt(ctx, entry->outlet);
 }
 
 bool bridge_entry_await_turn(cel_ctx *ctx, bridge_incoming *in)
@@ -65,7 +65,7 @@ bool bridge_entry_await_turn(cel_ctx *ctx, bridge_incoming *in)
         cel_transport_stats stats = cel_transport_get_stats(entry->outlet->transport);
 
         if (entry->tally->paused)
-                return bridge_problem_set(in, BRIDGE_PROBLEM_PAUSED, "");
+                return bridge_problem_set(in, BRIDGE_PROBLEM_PAUSED, NULL);
         if (entry->waiting >= entry->config->concurrency)
                 return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY,
                                           "as many requests as the route's \"concurrency\" are under way");
@@ -78,7 +78,7 @@ bool bridge_entry_await_turn(cel_ctx *ctx, bridge_incoming *in)
                 bool came = await_broker(ctx, entry, &stats);
                 entry->waiting--;
                 if (!came)
-                        return bridge_problem_set(in, BRIDGE_PROBLEM_AWAY, "");
+                        return bridge_problem_set(in, BRIDGE_PROBLEM_AWAY, NULL);
         }
         return !stats.blocked ||
                bridge_problem_set(in, BRIDGE_PROBLEM_BLOCKED, "it has a memory or disk alarm");
@@ -108,7 +108,7 @@ int bridge_entry_declare(cel_ctx *ctx, const bridge_entry *entry)
 }
 
 /* Turn the reason why a message is not stored into an answer. */
-static void judge(cel_ctx *ctx, bridge_incoming *in, int r)
+static void tell_why_not_stored(cel_ctx *ctx, bridge_incoming *in, int r)
 {
         const bridge_entry *entry = in->entry;
         const bridge_entry_message *message = &in->message;
@@ -134,11 +134,12 @@ static void judge(cel_ctx *ctx, bridge_incoming *in, int r)
                 outcome->maybe_stored |= entry->config->exchange != NULL; /* by another queue */
                 break;
         case CEL_ETOOBIG:
-                bridge_problem_set(in, BRIDGE_PROBLEM_TOO_LARGE, text);
+                bridge_problem_set(in, BRIDGE_PROBLEM_TOO_LARGE, "%s", text);
                 break;
         case CEL_ETIMEDOUT:
         case CEL_EUNKNOWN:
-                bridge_problem_set(in, entry->rpc ? BRIDGE_PROBLEM_TIMEOUT : BRIDGE_PROBLEM_UNCONFIRMED, "");
+                bridge_problem_set(in, entry->rpc ? BRIDGE_PROBLEM_TIMEOUT : BRIDGE_PROBLEM_UNCONFIRMED,
+                                   NULL);
                 outcome->maybe_stored = true;
                 break;
         case CEL_EDECODE:
@@ -147,7 +148,7 @@ static void judge(cel_ctx *ctx, bridge_incoming *in, int r)
                 break;
         case CEL_ECANCELED:
         case CEL_ECLOSED:
-                bridge_problem_set(in, BRIDGE_PROBLEM_STOPPING, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_STOPPING, NULL);
                 outcome->maybe_stored = true;
                 break;
         case CEL_EFULL:
@@ -155,14 +156,14 @@ static void judge(cel_ctx *ctx, bridge_incoming *in, int r)
                         bridge_entry_tell_refusal(ctx, in, r);
                         break;
                 }
-                bridge_problem_set(in, entry->rpc ? BRIDGE_PROBLEM_BLOCKED : BRIDGE_PROBLEM_BUSY, "");
+                bridge_problem_set(in, entry->rpc ? BRIDGE_PROBLEM_BLOCKED : BRIDGE_PROBLEM_BUSY, NULL);
                 outcome->maybe_stored |= entry->rpc != NULL; /* the broker may take it when its alarm ends */
                 break;
         case CEL_ENOMEM:
-                bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "");
+                bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
                 break;
         case CEL_EINVAL: /* in the library's words */
-                bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, text);
+                bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, "%s", text);
                 break;
         default:
                 bridge_entry_tell_refusal(ctx, in, r);
@@ -212,5 +213,5 @@ void bridge_entry_publish(cel_ctx *ctx, bridge_incoming *in)
                 *entry->refusal = '\0';
         }
         if (r < 0)
-                judge(ctx, in, r);
+                tell_why_not_stored(ctx, in, r);
 }

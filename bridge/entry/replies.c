@@ -18,24 +18,23 @@ enum {
 
 /* --- The queue -------------------------------------------------------------------------------- */
 
-static bridge_reply_wait *find(const bridge_replies *replies, const cel_message *reply)
+/* Without a call, the log is told: its caller waits in vain if the service has copied the wrong property. */
+static bridge_reply_wait *find_call(const bridge_replies *replies, const cel_message *reply)
 {
-        bridge_reply_wait *wait = reply && reply->correlation_id ? replies->all : NULL;
+        const char *id = reply && reply->correlation_id ? reply->correlation_id : "";
 
-        while (wait && strcmp(wait->id, reply->correlation_id) != 0)
-                wait = wait->next;
-        return wait;
-}
+        cel__list_for_each (node, &replies->waits) {
+                bridge_reply_wait *wait = cel__container(node, bridge_reply_wait, node);
 
-/* Its caller waits in vain if the service has copied the wrong property. */
-static void tell_unknown(const bridge_replies *replies, const cel_message *reply)
-{
+                if (strcmp(wait->id, id) == 0)
+                        return wait;
+        }
         if (reply && bridge_may_log(replies->journal, BRIDGE_LOG_REPLY_UNKNOWN))
-                cel_warn(
-                        NULL, "BRIDGE-REPLY-UNKNOWN",
-                        "a reply with correlation_id=%s belongs to no call: its caller has gone, or the service has to send "
-                        "back the correlation_id of the request",
-                        bridge_log_text(reply->correlation_id ? reply->correlation_id : "").text);
+                cel_warn(NULL, "BRIDGE-REPLY-UNKNOWN",
+                         "a reply with correlation_id=%s belongs to no call: its caller has gone, or the "
+                         "service has to send back the correlation_id of the request",
+                         bridge_log_text(id).text);
+        return NULL;
 }
 
 static int take_replies(cel_ctx *ctx, void *arg)
@@ -44,12 +43,10 @@ static int take_replies(cel_ctx *ctx, void *arg)
         cel_delivery *delivery;
 
         while (cel_consumer_receive(ctx, replies->consumer, &delivery) >= 0) {
-                bridge_reply_wait *wait = find(replies, cel_delivery_message(delivery));
+                bridge_reply_wait *wait = find_call(replies, cel_delivery_message(delivery));
 
                 if (wait && wait->delivery && cel_delivery_is_stale(wait->delivery))
                         cel_delivery_settle(CEL_TAKE(wait->delivery), CEL_SETTLE_REQUEUE);
-                if (!wait)
-                        tell_unknown(replies, cel_delivery_message(delivery));
                 if (!wait || wait->delivery) { /* or it is a copy */
                         cel_delivery_settle(delivery, CEL_SETTLE_ACK);
                         continue;
@@ -92,7 +89,7 @@ static void close_consumer(cel_ctx *ctx, bridge_replies *replies)
                 cel_consumer_close(ctx, CEL_TAKE(replies->consumer));
 }
 
-static bool do_come(const bridge_replies *replies)
+static bool replies_come(const bridge_replies *replies)
 {
         return replies->consumer && !replies->is_doubted && cel_consumer_consumes(replies->consumer);
 }
@@ -114,16 +111,14 @@ static int look_for_queue(cel_ctx *ctx, cel_transport *transport, bridge_replies
 
 int bridge_replies_open(cel_ctx *ctx, cel_transport *transport, bridge_replies *replies)
 {
-        int r = replies->opening ? 0 : cel_mutex_new(&replies->opening);
-
-        if (r < 0)
-                return cel_fail(ctx, r, "out of memory");
-        if (do_come(replies))
+        if (replies_come(replies))
                 return 0;
-        r = cel_mutex_lock(ctx, replies->opening);
+        if (!replies->opening && cel_mutex_new(&replies->opening) < 0)
+                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        int r = cel_mutex_lock(ctx, replies->opening);
         if (r < 0)
                 return r;
-        while (r >= 0 && !do_come(replies))
+        while (r >= 0 && !replies_come(replies))
                 r = replies->consumer ? look_for_queue(ctx, transport, replies)
                                       : open_consumer(ctx, transport, replies);
         cel_mutex_unlock(ctx, replies->opening);
@@ -140,31 +135,28 @@ void bridge_replies_close(cel_ctx *ctx, bridge_replies *replies)
 
 int bridge_reply_wait_begin(bridge_replies *replies, bridge_reply_wait *ret_wait)
 {
-        bridge_reply_wait *wait = ret_wait;
-
-        *wait = (bridge_reply_wait){.next = replies->all, .at = &replies->all, .replies = replies};
-        cel__uuid_hex(wait->id);
-        if (wait->next)
-                wait->next->at = &wait->next;
-        replies->all = wait;
-        return cel_future_new(&wait->came);
+        *ret_wait = (bridge_reply_wait){.replies = replies};
+        cel__uuid_hex(ret_wait->id);
+        cel__list_append(&replies->waits, &ret_wait->node);
+        return cel_future_new(&ret_wait->came);
 }
 
 void bridge_reply_wait_end(bridge_reply_wait *wait)
 {
-        *wait->at = wait->next;
-        if (wait->next)
-                wait->next->at = wait->at;
+        cel__list_remove(&wait->node);
         if (wait->delivery)
                 cel_delivery_settle(wait->delivery, CEL_SETTLE_ACK);
         cel_future_unref(wait->came);
 }
 
 /* While there is no room, the broker has the reply. */
-static int make_room(cel_ctx *ctx, bridge_reply_wait *wait, bridge_room_share *share, size_t bytes)
+static int await_room(cel_ctx *ctx, bridge_reply_wait *wait, bridge_room_share *share, size_t bytes)
 {
-        if (bridge_room_try(ctx, share, bytes) >= 0)
-                return 0;
+        {
+                CEL_WITHIN_MS(ctx, 0);
+                if (bridge_room_grow(ctx, share, bytes) >= 0)
+                        return 0;
+        }
         cel_delivery_drop_message(wait->delivery);
         int r = bridge_room_grow(ctx, share, bytes);
 
@@ -177,25 +169,21 @@ static int make_room(cel_ctx *ctx, bridge_reply_wait *wait, bridge_room_share *s
         return r < 0 ? r : cel_await(ctx, wait->came, NULL);
 }
 
-static int await_for_some_time(cel_ctx *ctx, const bridge_reply_wait *wait)
-{
-        CEL_WITHIN_MS(ctx, SILENCE_MS);
-
-        return cel_await(ctx, wait->came, NULL);
-}
-
 int bridge_reply_await(cel_ctx *ctx, bridge_reply_wait *wait, bridge_room_share *share,
                        const cel_message **ret_reply)
 {
-        int r = await_for_some_time(ctx, wait);
-
+        int r;
+        {
+                CEL_WITHIN_MS(ctx, SILENCE_MS);
+                r = cel_await(ctx, wait->came, NULL);
+        }
         if (r == CEL_ETIMEDOUT) {
                 wait->replies->is_doubted = true;
                 r = cel_await(ctx, wait->came, NULL);
         }
         size_t n = r < 0 ? 0 : cel_delivery_message(wait->delivery)->body_bytes;
 
-        if (n > BRIDGE_ROOM_SMALL_BYTES && (r = make_room(ctx, wait, share, n)) == CEL_ETIMEDOUT)
+        if (n > BRIDGE_ROOM_SMALL_BYTES && (r = await_room(ctx, wait, share, n)) == CEL_ETIMEDOUT)
                 r = CEL_EFULL;
         if (r >= 0)
                 *ret_reply = cel_delivery_message(wait->delivery);

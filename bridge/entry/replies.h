@@ -5,6 +5,7 @@
 #ifndef CELADON_BRIDGE_REPLIES_H
 #define CELADON_BRIDGE_REPLIES_H
 
+#include "base/list.h"
 #include "base/uuid.h"
 #include "bridge/entry/room.h"
 #include "bridge/route/journal.h"
@@ -15,21 +16,21 @@
 
 /* A call that waits for its reply. */
 typedef struct bridge_reply_wait {
-        struct bridge_reply_wait *next, **at; /* in the list; `at` is what points to this one */
-        struct bridge_replies *replies;       /* borrowed */
-        char id[CEL__UUID_BYTES];             /* its correlation_id */
-        cel_future *came;                     /* owned; complete when there is a delivery */
-        cel_delivery *delivery;               /* owned */
+        cel__list node;                 /* in replies->waits */
+        struct bridge_replies *replies; /* borrowed */
+        char id[CEL__UUID_BYTES];       /* its correlation_id */
+        cel_future *came;               /* owned; complete when there is a delivery */
+        cel_delivery *delivery;         /* owned */
 } bridge_reply_wait;
 
-/* All replies from one broker. Empty is {.journal = …}. */
+/* All replies from one broker. Empty has its `journal`, and `waits` as a list. */
 typedef struct bridge_replies {
         bridge_journal *journal; /* borrowed */
         char queue[16 + CEL__UUID_BYTES];
         cel_consumer *consumer; /* owned; NULL: nobody has needed it */
         cel_mutex *opening;     /* owned */
         cel_scope *tasks;       /* owned */
-        bridge_reply_wait *all; /* a list */
+        cel__list waits;        /* of calls; the oldest first, as replies mostly come */
         bool is_doubted; /* a call has waited for long: the broker may have lost the queue, or forgotten its consumer */
 } bridge_replies;
 

@@ -28,15 +28,7 @@ int bridge_room_grow(cel_ctx *ctx, bridge_room_share *share, size_t bytes)
         while (room->bytes + more > room->bytes_max && room->beyond && room->beyond != share && r >= 0)
                 r = cel_event_wait(ctx, room->freed);
         room->waiting--;
-        if (r < 0)
-                return r;
-        bridge_room_set(share, bytes);
-        return 0;
-}
-
-int bridge_room_try(cel_ctx *ctx, bridge_room_share *share, size_t bytes)
-{
-        CEL_WITHIN_MS(ctx, 0);
-
-        return bridge_room_grow(ctx, share, bytes);
+        if (r >= 0)
+                bridge_room_set(share, bytes);
+        return r;
 }

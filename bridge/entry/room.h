@@ -27,9 +27,6 @@ typedef struct bridge_room_share {
  * Errors: CEL_ETIMEDOUT, CEL_ECANCELED. */
 int bridge_room_grow(cel_ctx *ctx, bridge_room_share *share, size_t bytes);
 
-/* The same without waiting. */
-int bridge_room_try(cel_ctx *ctx, bridge_room_share *share, size_t bytes);
-
 /* Have so many bytes from now on, whether there is room for them or not; 0: the share is at its end. Never waits. */
 void bridge_room_set(bridge_room_share *share, size_t bytes);
 

@@ -3,15 +3,15 @@
 
 #include "bridge/api/signature.h"
 #include "bridge/text/json.h"
+#include "bridge/text/wall_time.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
-enum { AGE_S_MAX = 5 * 60, TIME_DIGITS_MAX = 12 };
+enum { AGE_S_MAX = 5 * 60, TIME_DIGITS_MAX = 12, SIGNED_BYTES_MAX = BRIDGE_ENTRY_TEXT_BYTES + 32 };
 
 static const char separators[] = " ,;"; /* of several signatures in a header, and of the time beside them */
 
@@ -41,19 +41,17 @@ static const char *next_item(const char **at, const char *between, const char *m
 }
 
 /* `time`: seconds since 1970, in digits. A request that somebody has recorded is good for no longer than this. */
-static bool check_age(const char *time, size_t n, int64_t now_s, bridge_incoming *in)
+static bool check_age(const char *time, size_t n, bridge_incoming *in)
 {
-        char detail[160];
-
         if (n == 0 || n > TIME_DIGITS_MAX || strspn(time, "0123456789") < n)
                 return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS, "the signature has no time");
-        int64_t age_s = now_s - strtoll(time, NULL, 10);
+        int64_t age_s = bridge_time_of_day_ms() / 1000 - strtoll(time, NULL, 10);
         if (age_s >= -AGE_S_MAX && age_s <= AGE_S_MAX)
                 return true;
-        snprintf(detail, sizeof(detail),
-                 "by the clock of the bridge it was signed %" PRId64 " s %s, 5 minutes are possible",
-                 age_s < 0 ? -age_s : age_s, age_s < 0 ? "from now" : "ago");
-        return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS, detail);
+        return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS,
+                                  "by the clock of the bridge it was signed %" PRId64
+                                  " s %s, 5 minutes are possible",
+                                  age_s < 0 ? -age_s : age_s, age_s < 0 ? "from now" : "ago");
 }
 
 bool bridge_entry_fits(const char *value)
@@ -78,30 +76,27 @@ bool bridge_entry_put_text(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES]
 typedef struct known_scheme {
         bridge_signature_scheme how;
         const char *id_header, *id_member, *type_header, *type_member;
-        const char *form_help; /* its bodies are no forms: what is to be done about one */
 } known_scheme;
+
+static const known_scheme standard = {.how = {"webhook-signature", "v1,", "sha256", "base64",
+                                              "{headers.webhook-id}.{time}.{body}", "webhook-timestamp"},
+                                      .id_header = "webhook-id",
+                                      .type_member = "type"};
+static const known_scheme svix = {.how = {"svix-signature", "v1,", "sha256", "base64",
+                                          "{headers.svix-id}.{time}.{body}", "svix-timestamp"},
+                                  .id_header = "svix-id",
+                                  .type_member = "type"};
+static const known_scheme github = {
+        .how = {"X-Hub-Signature-256", "sha256=", "sha256", "hex", "{body}", NULL},
+        .id_header = "X-GitHub-Delivery",
+        .type_header = "X-GitHub-Event"};
+static const known_scheme stripe = {
+        .how = {"Stripe-Signature", "v1=", "sha256", "hex", "{time}.{body}", "t="},
+        .id_member = "id",
+        .type_member = "type"};
 
 static known_scheme scheme_of(const bridge_incoming *in)
 {
-        static const known_scheme standard = {.how = {"webhook-signature", "v1,", "sha256", "base64",
-                                                      "{headers.webhook-id}.{time}.{body}",
-                                                      "webhook-timestamp"},
-                                              .id_header = "webhook-id",
-                                              .type_member = "type"},
-                                  svix = {.how = {"svix-signature", "v1,", "sha256", "base64",
-                                                  "{headers.svix-id}.{time}.{body}", "svix-timestamp"},
-                                          .id_header = "svix-id",
-                                          .type_member = "type"},
-                                  github = {.how = {"X-Hub-Signature-256", "sha256=", "sha256", "hex",
-                                                    "{body}", NULL},
-                                            .id_header = "X-GitHub-Delivery",
-                                            .type_header = "X-GitHub-Event",
-                                            .form_help = "set the webhook's content type to application/json "
-                                                         "(content_type: json)"},
-                                  stripe = {.how = {"Stripe-Signature", "v1=", "sha256", "hex",
-                                                    "{time}.{body}", "t="},
-                                            .id_member = "id",
-                                            .type_member = "type"};
         const bridge_guard_config *guard = in->entry->guard.config;
 
         switch ((bridge_guard_kind)guard->kind) {
@@ -133,22 +128,6 @@ static const char *find_signed(const char *name, void *arg)
         return value ? value : "";
 }
 
-/* Make the text that is signed before the body. */
-static bool put_signed(bridge_incoming *in, const bridge_signature_scheme *how, const char *time)
-{
-        signed_text values = {.head = &in->request->head, .time = time};
-        bridge_text text = {.bytes_max = sizeof(in->signed_before) - 1};
-        char unused[BRIDGE_PLACE_BYTES];
-
-        bridge_places_put(&text, how->signed_as, find_signed, &values, unused);
-        int error = text.error;
-        snprintf(in->signed_before, sizeof(in->signed_before), "%s", text.bytes ? text.bytes : "");
-        bridge_text_fini(&text);
-        return error == 0 ||
-               bridge_problem_set(in, error == CEL_ENOMEM ? BRIDGE_PROBLEM_BUSY : BRIDGE_PROBLEM_CREDENTIALS,
-                                  "the headers that are signed are too long");
-}
-
 /* The time of the signature, in digits, which stands in a header of its own or beside the signature. */
 static const char *find_time(const bridge_incoming *in, const bridge_signature_scheme *how, size_t *ret_n)
 {
@@ -161,46 +140,52 @@ static const char *find_time(const bridge_incoming *in, const bridge_signature_s
         return time;
 }
 
-static bool read_signature(bridge_incoming *in, const bridge_signature_scheme *how, int64_t now_s)
+static bool read_signature(bridge_incoming *in, const bridge_signature_scheme *how)
 {
-        char digits[TIME_DIGITS_MAX + 1] = "", why[BRIDGE_ENTRY_TEXT_BYTES];
+        char digits[TIME_DIGITS_MAX + 1] = "", unused[BRIDGE_PLACE_BYTES];
+        signed_text values = {.head = &in->request->head, .time = digits};
         size_t n = 0;
 
         in->signatures = bridge_http_head_get(&in->request->head, how->header);
-        if (!in->signatures) {
-                snprintf(why, sizeof(why), "there is no %s: give the webhook a secret", how->header);
-                return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS, why);
-        }
+        if (!in->signatures)
+                return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS,
+                                          "there is no %s: give the webhook a secret", how->header);
         if (how->time) {
                 const char *time = find_time(in, how, &n);
 
-                if (!check_age(time ? time : "", n, now_s, in))
+                if (!check_age(time ? time : "", n, in))
                         return false;
                 snprintf(digits, sizeof(digits), "%.*s", (int)n, time);
         }
-        return put_signed(in, how, digits);
+        in->signed_before.bytes_max = SIGNED_BYTES_MAX;
+        bridge_places_put(&in->signed_before, how->signed_as, find_signed, &values, unused);
+        if (in->signed_before.error == CEL_ETOOBIG)
+                return bridge_problem_set(in, BRIDGE_PROBLEM_CREDENTIALS,
+                                          "the headers that are signed are too long");
+        return !in->signed_before.error || bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
 }
 
-bool bridge_webhook_read_head(bridge_incoming *in, int64_t now_s)
+bool bridge_webhook_read_head(bridge_incoming *in)
 {
-        static const char form[] = "application/x-www-form-urlencoded";
         const bridge_http_head *head = &in->request->head;
-        const char *type = bridge_http_head_get(head, "Content-Type");
 
         /* A signed request has no such key. With an id that anybody can add, a copy of it would be another message. */
         if (in->entry->guard.config->kind < BRIDGE_GUARD_STANDARD)
                 return bridge_entry_put_text(in, in->id, bridge_http_head_get(head, "Idempotency-Key"));
         known_scheme scheme = scheme_of(in);
 
-        if (scheme.form_help && type && strncasecmp(type, form, strlen(form)) == 0)
-                return bridge_problem_set(in, BRIDGE_PROBLEM_FORM, scheme.form_help);
+        if (in->entry->guard.config->kind == BRIDGE_GUARD_GITHUB &&
+            bridge_entry_has_type(in, BRIDGE_ENTRY_FORM_TYPE))
+                return bridge_problem_set(
+                        in, BRIDGE_PROBLEM_FORM,
+                        "set the webhook's content type to application/json (content_type: json)");
         if (scheme.id_header &&
             !bridge_entry_put_text(in, in->id, bridge_http_head_get(head, scheme.id_header)))
                 return false;
         if (scheme.type_header &&
             !bridge_entry_put_text(in, in->type, bridge_http_head_get(head, scheme.type_header)))
                 return false;
-        return read_signature(in, &scheme.how, now_s);
+        return read_signature(in, &scheme.how);
 }
 
 /* --- The body --------------------------------------------------------------------------------- */
@@ -217,7 +202,7 @@ int bridge_webhook_is_signed(const bridge_incoming *in, const char *secret)
                         : bridge_signing_key_new_plain(secret, how.digest, &key);
 
         if (r >= 0)
-                r = bridge_mac(key, in->signed_before, in->body.bytes, in->body.n,
+                r = bridge_mac(key, in->signed_before.bytes, in->body.bytes, in->body.n,
                                strcmp(how.encoding, "base64") == 0, expected);
         while (r == 0 && (signature = next_item(&at, strchr(prefix, ',') ? " " : separators, prefix, &n)))
                 r = n == strlen(expected) && bridge_is_same_secret(signature, expected, n);
@@ -229,11 +214,11 @@ bool bridge_entry_get_member(bridge_incoming *in, const char *name, char **ret_t
         errno = 0;
         *ret_text = bridge_member_text(in->body.bytes, in->body.n, name);
         /* Without its id, a copy would be another message. */
-        return *ret_text || errno != ENOMEM || bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, "");
+        return *ret_text || errno != ENOMEM || bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
 }
 
 /* Have a text of the body as the id or type. */
-static bool put_member(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES], const char *name)
+static bool put_member_text(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES], const char *name)
 {
         cel_auto_free char *text = NULL;
 
@@ -242,10 +227,9 @@ static bool put_member(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES], co
 
 bool bridge_webhook_read_body(bridge_incoming *in)
 {
-        if (in->entry->guard.config->kind < BRIDGE_GUARD_STANDARD)
-                return bridge_entry_read_cloudevent(in);
         known_scheme scheme = scheme_of(in);
 
-        return (!scheme.id_member || put_member(in, in->id, scheme.id_member)) &&
-               (!scheme.type_member || put_member(in, in->type, scheme.type_member));
+        return bridge_entry_read_cloudevent(in) &&
+               (!scheme.id_member || put_member_text(in, in->id, scheme.id_member)) &&
+               (!scheme.type_member || put_member_text(in, in->type, scheme.type_member));
 }

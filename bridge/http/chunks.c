@@ -2,6 +2,7 @@
 #include "bridge/http/chunks.h"
 
 #include <celadon/error.h>
+#include <ctype.h>
 #include <string.h>
 
 enum {
@@ -9,24 +10,11 @@ enum {
         OVERHEAD_BYTES_MAX = 4096,
 };
 
-static int value_of(char digit)
-{
-        if (digit >= '0' && digit <= '9')
-                return digit - '0';
-        digit |= 0x20;
-        return digit >= 'a' && digit <= 'f' ? digit - 'a' + 10 : -1;
-}
-
 static const char *read_size(bridge_http_chunks *chunks, char c)
 {
-        int value = value_of(c);
-
-        if (value >= 0 && chunks->digits == DIGITS_MAX)
-                return "a chunk is too large";
-        if (value >= 0) {
-                chunks->left = chunks->left << 4 | (unsigned)value;
-                chunks->digits++;
-                return NULL;
+        if (isxdigit((unsigned char)c)) {
+                chunks->left = chunks->left << 4 | (unsigned)(c <= '9' ? c - '0' : (c | ' ') - 'a' + 10);
+                return ++chunks->digits > DIGITS_MAX ? "a chunk is too large" : NULL;
         }
         if (chunks->digits == 0 || (c != ';' && c != '\r'))
                 return "a chunk does not begin with its size";
@@ -47,7 +35,8 @@ static const char *skip_text(bridge_http_chunks *chunks, char c, bridge_http_chu
         return NULL;
 }
 
-static const char *expect(bridge_http_chunks *chunks, char c, char expected, bridge_http_chunk_state after)
+static const char *expect_byte(bridge_http_chunks *chunks, char c, char expected,
+                               bridge_http_chunk_state after)
 {
         if (c != expected)
                 return "a chunk, or a line between two, does not end with CRLF";
@@ -56,7 +45,7 @@ static const char *expect(bridge_http_chunks *chunks, char c, char expected, bri
 }
 
 /* Take one byte that is none of the body's. Returns what is wrong with it; NULL: nothing. */
-static const char *step(bridge_http_chunks *chunks, char c)
+static const char *read_framing_byte(bridge_http_chunks *chunks, char c)
 {
         switch (chunks->state) {
         case BRIDGE_CHUNK_SIZE:
@@ -64,21 +53,21 @@ static const char *step(bridge_http_chunks *chunks, char c)
         case BRIDGE_CHUNK_EXTENSION:
                 return skip_text(chunks, c, BRIDGE_CHUNK_SIZE_LF);
         case BRIDGE_CHUNK_SIZE_LF:
-                return expect(chunks, c, '\n',
-                              chunks->left > 0 ? BRIDGE_CHUNK_DATA : BRIDGE_CHUNK_TRAILER_BEGIN);
+                return expect_byte(chunks, c, '\n',
+                                   chunks->left > 0 ? BRIDGE_CHUNK_DATA : BRIDGE_CHUNK_TRAILER_BEGIN);
         case BRIDGE_CHUNK_DATA_CR:
-                return expect(chunks, c, '\r', BRIDGE_CHUNK_DATA_LF);
+                return expect_byte(chunks, c, '\r', BRIDGE_CHUNK_DATA_LF);
         case BRIDGE_CHUNK_DATA_LF:
-                return expect(chunks, c, '\n', BRIDGE_CHUNK_SIZE);
+                return expect_byte(chunks, c, '\n', BRIDGE_CHUNK_SIZE);
         case BRIDGE_CHUNK_TRAILER_BEGIN:
                 chunks->state = BRIDGE_CHUNK_TRAILER;
                 return skip_text(chunks, c, BRIDGE_CHUNK_LAST_LF);
         case BRIDGE_CHUNK_TRAILER:
                 return skip_text(chunks, c, BRIDGE_CHUNK_TRAILER_LF);
         case BRIDGE_CHUNK_TRAILER_LF:
-                return expect(chunks, c, '\n', BRIDGE_CHUNK_TRAILER_BEGIN);
+                return expect_byte(chunks, c, '\n', BRIDGE_CHUNK_TRAILER_BEGIN);
         case BRIDGE_CHUNK_LAST_LF:
-                return expect(chunks, c, '\n', BRIDGE_CHUNK_END);
+                return expect_byte(chunks, c, '\n', BRIDGE_CHUNK_END);
         case BRIDGE_CHUNK_DATA:
         case BRIDGE_CHUNK_END:
                 break;
@@ -102,7 +91,7 @@ int bridge_http_chunks_read(bridge_http_chunks *chunks, char *bytes, size_t n, s
                         chunks->state = chunks->left > 0 ? BRIDGE_CHUNK_DATA : BRIDGE_CHUNK_DATA_CR;
                         continue;
                 }
-                *ret_why = step(chunks, bytes[at++]);
+                *ret_why = read_framing_byte(chunks, bytes[at++]);
                 if (*ret_why)
                         return CEL_EPROTO;
         }

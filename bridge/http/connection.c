@@ -10,7 +10,6 @@
 #include <time.h>
 
 enum {
-        PIECE_BYTES = 4000, /* read at once, onto the stack: a connection that waits holds no memory */
         HEAD_MS_MAX = 10 * 1000,
         ANSWER_MS_MAX = 60 * 1000,
         /* A client that is silent for so long may lose its place to others: between requests, amid one, and amid an answer, which the kernel takes
@@ -24,7 +23,7 @@ enum {
         ATTEND_MS = 1000,       /* between two looks whether a client is there */
         LISTENS_MS = 15 * 1000, /* a client that has ended its side: nothing tells whether it has left */
         FIELDS_BYTES_MAX = 64 * 1024,
-        HEAD_BYTES = 250,        /* of most answers, with a small body and without the fields */
+        HEAD_BYTES = 250,        /* room for all that put_head() adds to the fields, and for an id */
         SMALL_BYTES = 16 * 1024, /* a body goes with its head */
 };
 
@@ -36,14 +35,25 @@ static void begin_silence(cel_ctx *ctx, bridge_http_connection *c, int64_t ms)
         c->yields_at = cel_time_add_ms(cel_ctx_now(ctx), ms);
 }
 
-/* `r` is how a wait for the client has ended, which had a break to look at others. Can it go on? `held`: bytes of the body or answer. */
-static bool may_wait_on(cel_ctx *ctx, const bridge_http_request *request, int r, size_t held)
+/* A wait for a body or an answer has a break every STALL_MS, and `r` is how it has ended. Can it go on? After `ms` of silence, others may have
+ * the client's place, and the `held` bytes of its body or answer. */
+static bool may_wait_on(cel_ctx *ctx, const bridge_http_request *request, int r, int64_t ms, size_t held)
 {
+        bridge_http_connection *c = request->connection;
         bool is_needed = held >= SMALL_BYTES && request->memory_waits && *request->memory_waits > 0;
-        cel_time now = cel_ctx_now(ctx);
 
-        return r == CEL_ETIMEDOUT && now.ns < cel_ctx_deadline(ctx).ns &&
-               !(is_needed && now.ns >= request->connection->yields_at.ns);
+        if (r == CEL_ETIMEDOUT) {
+                if (c->yields_at.ns == 0) {
+                        begin_silence(ctx, c, ms - STALL_MS);
+                        cel_event_set(c->server->changed);
+                }
+                cel_time now = cel_ctx_now(ctx);
+
+                if (now.ns < cel_ctx_deadline(ctx).ns && !(is_needed && now.ns >= c->yields_at.ns))
+                        return true;
+        }
+        c->yields_at = (cel_time){0};
+        return false;
 }
 
 /* --- Bytes in --------------------------------------------------------------------------------- */
@@ -51,17 +61,16 @@ static bool may_wait_on(cel_ctx *ctx, const bridge_http_request *request, int r,
 /* Returns how many bytes have come; 0: the client has gone. */
 static int read_more(cel_ctx *ctx, bridge_http_connection *c)
 {
-        char piece[PIECE_BYTES];
-        int r = cel_stream_read(ctx, c->stream, piece, sizeof(piece));
+        int r = cel_stream_read(ctx, c->stream, c->server->piece, BRIDGE_HTTP_PIECE_BYTES);
 
-        c->may_have_more = r == sizeof(piece);
+        c->may_have_more = r == BRIDGE_HTTP_PIECE_BYTES;
         if (r > 0)
-                bridge_text_put(&c->in, piece, (size_t)r);
+                bridge_text_put(&c->in, c->server->piece, (size_t)r);
         return c->in.error ? c->in.error : r;
 }
 
 /* The first `n` bytes of what came are used up. */
-static void drop(bridge_http_connection *c, size_t n)
+static void drop_input(bridge_http_connection *c, size_t n)
 {
         c->in.n -= n;
         memmove(c->in.bytes, c->in.bytes + n, c->in.n);
@@ -69,7 +78,7 @@ static void drop(bridge_http_connection *c, size_t n)
                 bridge_text_fini(&c->in);
 }
 
-static int refuse(bridge_http_request *request, int status, const char *why)
+static int refuse_request(bridge_http_request *request, int status, const char *why)
 {
         request->refusal = status;
         request->why = why;
@@ -77,12 +86,14 @@ static int refuse(bridge_http_request *request, int status, const char *why)
 }
 
 /* Nothing more comes of a request that has begun: r is what reading returned. */
-static int give_up(bridge_http_request *request, int r, const char *what)
+static int give_up_reading(bridge_http_request *request, int r, const char *what)
 {
         if (r == CEL_ETIMEDOUT)
-                return refuse(request, 408, what);
+                return refuse_request(request, 408, what);
+        if (r == CEL_ETOOBIG)
+                return refuse_request(request, 413, "the body is too large");
         if (r == CEL_ENOMEM)
-                return refuse(request, 503, "memory is out");
+                return refuse_request(request, 503, "memory is out");
         request->connection->is_gone = true;
         return CEL_ECLOSED;
 }
@@ -99,7 +110,8 @@ static size_t empty_line_bytes(const bridge_text *in, size_t max)
         return n;
 }
 
-static bool await_request(cel_ctx *ctx, bridge_http_connection *c)
+/* Returns more than 0 if one has begun, 0 if the client has gone or been silent for too long, or an error. */
+static int await_request(cel_ctx *ctx, bridge_http_connection *c)
 {
         size_t skipped = 0;
         int r = 1;
@@ -107,44 +119,47 @@ static bool await_request(cel_ctx *ctx, bridge_http_connection *c)
 
         begin_silence(ctx, c, c->is_known ? IDLE_MS : STALL_MS);
         c->is_idle = true;
-        cel_event_set(c->server->changed);
+        if (c->server->drains)
+                cel_event_set(c->server->changed);
         while (r > 0) {
                 size_t n = empty_line_bytes(&c->in, 2 - skipped);
 
                 skipped += n;
                 if (n > 0)
-                        drop(c, n);
+                        drop_input(c, n);
                 if (c->in.n > 0)
                         break;
                 r = read_more(ctx, c);
         }
         c->is_idle = false;
-        c->is_gone = r <= 0;
-        return r > 0;
+        c->yields_at = (cel_time){0};
+        return r == CEL_ETIMEDOUT ? 0 : r;
 }
 
 /* Returns how many bytes the head has.
  * Errors: as bridge_http_read_body(). */
 static int await_head(cel_ctx *ctx, bridge_http_request *request)
 {
-        const bridge_text *in = &request->connection->in;
+        bridge_http_connection *c = request->connection;
+        const bridge_text *in = &c->in;
         size_t looked = 0;
         CEL_WITHIN_MS(ctx, HEAD_MS_MAX);
 
-        begin_silence(ctx, request->connection, STALL_MS);
         for (;;) {
                 const char *why;
                 int n = bridge_http_head_end(in->bytes, in->n, &looked, &why);
 
                 if (n < 0)
-                        return refuse(request, 400, why);
+                        return refuse_request(request, 400, why);
                 if (n > BRIDGE_HTTP_HEAD_BYTES_MAX || (n == 0 && in->n >= BRIDGE_HTTP_HEAD_BYTES_MAX))
-                        return refuse(request, 431, "the head has more than 16 KiB");
+                        return refuse_request(request, 431, "the head has more than 16 KiB");
                 if (n > 0)
                         return n;
-                int r = read_more(ctx, request->connection);
+                if (c->yields_at.ns == 0)
+                        begin_silence(ctx, c, STALL_MS);
+                int r = read_more(ctx, c);
                 if (r <= 0)
-                        return give_up(request, r, "the head has not come within 10 s");
+                        return give_up_reading(request, r, "the head has not come within 10 s");
         }
 }
 
@@ -152,19 +167,20 @@ static int await_head(cel_ctx *ctx, bridge_http_request *request)
 static int read_head(cel_ctx *ctx, bridge_http_request *request, bridge_text *bytes)
 {
         bridge_http_connection *c = request->connection;
-        int n = await_request(ctx, c) ? await_head(ctx, request) : CEL_ECLOSED;
+        int r = await_request(ctx, c);
+        int n = r > 0 ? await_head(ctx, request) : give_up_reading(request, r, NULL);
         const char *why;
 
         c->yields_at = (cel_time){0};
         if (n < 0)
                 return n;
         bridge_text_put(bytes, c->in.bytes, (size_t)n);
-        drop(c, (size_t)n);
+        drop_input(c, (size_t)n);
         if (bytes->error)
-                return give_up(request, bytes->error, NULL);
-        int r = bridge_http_head_read(bytes->bytes, (size_t)n, &request->head, &why);
+                return give_up_reading(request, bytes->error, NULL);
+        r = bridge_http_head_read(bytes->bytes, (size_t)n, &request->head, &why);
         if (r < 0)
-                return refuse(request, r == CEL_ETOOBIG ? 431 : 400, why);
+                return refuse_request(request, r == CEL_ETOOBIG ? 431 : 400, why);
         request->body_left = request->head.body_bytes;
         return 0;
 }
@@ -186,7 +202,7 @@ static int read_counted(cel_ctx *ctx, bridge_http_request *request, bridge_text 
         if (c->in.n > 0) {
                 n = n < c->in.n ? n : c->in.n;
                 bridge_text_put(body, c->in.bytes, n);
-                drop(c, n);
+                drop_input(c, n);
         } else {
                 /* In the place of the NUL there is room for one byte of what follows the body. */
                 size_t wanted = n + (n == request->body_left);
@@ -204,7 +220,7 @@ static int read_counted(cel_ctx *ctx, bridge_http_request *request, bridge_text 
                 body->n += n;
         }
         request->body_left -= n;
-        return body->error ? body->error : c->in.error ? c->in.error : 1;
+        return 1;
 }
 
 static int read_chunks(cel_ctx *ctx, bridge_http_request *request, bridge_text *body)
@@ -218,30 +234,31 @@ static int read_chunks(cel_ctx *ctx, bridge_http_request *request, bridge_text *
                 return r;
         r = bridge_http_chunks_read(&request->chunks, c->in.bytes, c->in.n, &n, &why);
         if (r < 0)
-                return refuse(request, 400, why);
+                return refuse_request(request, 400, why);
         bridge_text_put(body, c->in.bytes, n);
-        drop(c, (size_t)r);
-        return body->error ? body->error : 1;
+        drop_input(c, (size_t)r);
+        return 1;
 }
 
-static int read_piece(cel_ctx *ctx, bridge_http_request *request, bridge_text *body, size_t enough)
+/* Nothing, or another request, has to follow the one that has been read whole. Errors: as bridge_http_read_body(). */
+static int check_what_follows(cel_ctx *ctx, bridge_http_request *request)
 {
-        CEL_WITHIN_MS(ctx, STALL_MS);
+        bridge_http_connection *c = request->connection;
 
-        return request->head.is_chunked ? read_chunks(ctx, request, body)
-                                        : read_counted(ctx, request, body, enough - body->n);
-}
+        if (c->may_have_more && c->in.n < BRIDGE_HTTP_PIECE_BYTES) {
+                CEL_WITHIN_MS(ctx, 0);
 
-/* Does nothing, or another request, follow the one that has been read whole? */
-static bool has_fit_length(cel_ctx *ctx, bridge_http_connection *c)
-{
-        CEL_WITHIN_MS(ctx, 0);
-
-        if (c->may_have_more && c->in.n < PIECE_BYTES)
                 read_more(ctx, c);
+        }
         size_t n = empty_line_bytes(&c->in, SIZE_MAX);
 
-        return c->in.n == n || bridge_http_head_can_begin(c->in.bytes + n, c->in.n - n);
+        if (c->in.error)
+                return give_up_reading(request, c->in.error, NULL);
+        if (c->in.n == n || bridge_http_head_can_begin(c->in.bytes + n, c->in.n - n))
+                return 0;
+        return refuse_request(request, 400,
+                              "what follows the body begins no request: Content-Length is missing or wrong, "
+                              "which counts bytes, not characters");
 }
 
 int bridge_http_read_body(cel_ctx *ctx, bridge_http_request *request, bridge_text *body, size_t enough)
@@ -254,33 +271,25 @@ int bridge_http_read_body(cel_ctx *ctx, bridge_http_request *request, bridge_tex
         if (!has_more(request))
                 bridge_text_put(body, "", 0);
         if (request->body_left > body->bytes_max - body->n)
-                return refuse(request, 413, "the body is too large");
+                return give_up_reading(request, CEL_ETOOBIG, NULL);
         if (has_more(request) && c->in.n == 0 && request->head.expects_continue)
                 r = cel_stream_write_all(ctx, c->stream, go_on, strlen(go_on)) < 0 ? 0 : 1;
         request->head.expects_continue = false; /* it has been told, or has not waited for that */
-        begin_silence(ctx, c, STALL_MS);
-        while (has_more(request) && body->n < enough && r > 0) {
-                r = read_piece(ctx, request, body, enough);
-                if (r > 0)
-                        begin_silence(ctx, c, STALL_MS);
-                else if (may_wait_on(ctx, request, r, body->n))
-                        r = 1;
-        }
-        c->yields_at = (cel_time){0};
-        if (r > 0 && !body->error && !has_more(request) && !has_fit_length(ctx, c))
-                return refuse(
-                        request, 400,
-                        "what follows the body begins no request: Content-Length is missing or wrong, which "
-                        "counts bytes, not characters");
-        if (r > 0 && !body->error)
-                return has_more(request);
+        while (has_more(request) && body->n < enough && r > 0 && !body->error)
+                do {
+                        /* Bytes that are there need no look at the clock. */
+                        CEL_WITHIN_MS(ctx, c->in.n > 0 ? INT64_MAX : STALL_MS);
+                        r = request->head.is_chunked ? read_chunks(ctx, request, body)
+                                                     : read_counted(ctx, request, body, enough - body->n);
+                } while (may_wait_on(ctx, request, r, STALL_MS, body->n));
         if (request->refusal)
                 return r;
-        r = r > 0 ? body->error : r;
+        if (r > 0 && !body->error)
+                return has_more(request) ? 1 : check_what_follows(ctx, request);
         if (r == CEL_ETIMEDOUT && cel_ctx_deadline(ctx).ns > cel_ctx_now(ctx).ns)
-                return refuse(request, 503, "nothing came of the body while others waited for memory");
-        return r == CEL_ETOOBIG ? refuse(request, 413, "the body is too large")
-                                : give_up(request, r, "the body has not come in time");
+                return refuse_request(request, 503,
+                                      "nothing came of the body while others waited for memory");
+        return give_up_reading(request, r > 0 ? body->error : r, "the body has not come in time");
 }
 
 /* --- Clients that leave ------------------------------------------------------------------------ */
@@ -365,52 +374,44 @@ static const char *date_now(bridge_http_server *server)
         return server->date;
 }
 
-static void put_number(bridge_text *head, const char *before, uint64_t n)
+/* Without printf(), which takes longer than all else of an answer. */
+static void put_head(bridge_text *head, const bridge_http_connection *c, const bridge_http_answer *answer)
 {
-        char digits[CEL__DIGITS_BYTES];
+        const char *fields = c->server->options.fields ? c->server->options.fields : "";
+        char *to = bridge_text_room(head, HEAD_BYTES + (answer->type ? strlen(answer->type) : 0) +
+                                                  answer->fields.n + strlen(fields));
 
-        bridge_text_puts(head, before);
-        bridge_text_put(head, digits, cel__digits(n, digits));
-}
-
-static void put_head(bridge_text *head, bridge_http_server *server, const bridge_http_answer *answer,
-                     bool ends)
-{
-        bridge_text_room(head, HEAD_BYTES + answer->fields.n); /* all at once */
-        put_number(head, "HTTP/1.1 ", (uint64_t)answer->status);
-        bridge_text_puts(head, " ");
-        bridge_text_puts(head, reason_of(answer->status));
-        bridge_text_puts(head, date_now(server));
+        if (!to)
+                return;
+        to = stpcpy(to, "HTTP/1.1 ");
+        to = stpcpy(to + cel__digits((uint64_t)answer->status, to), " ");
+        to = stpcpy(stpcpy(to, reason_of(answer->status)), date_now(c->server));
         if (answer->status != 204 && answer->status != 304) {
-                put_number(head, "Content-Length: ", answer->body.n);
-                bridge_text_puts(head, "\r\n");
+                to = stpcpy(to, "Content-Length: ");
+                to = stpcpy(to + cel__digits(answer->body.n, to), "\r\n");
         }
-        if (ends)
-                bridge_text_puts(head, "Connection: close\r\n");
-        bridge_text_put(head, answer->fields.bytes, answer->fields.n);
-        bridge_text_puts(head, "\r\n");
-}
-
-static int write_piece(cel_ctx *ctx, const bridge_http_connection *c, const char *bytes, size_t n)
-{
-        CEL_WITHIN_MS(ctx, STALL_MS);
-
-        return cel_stream_write(ctx, c->stream, bytes, n);
+        if (c->ends)
+                to = stpcpy(to, "Connection: close\r\n");
+        if (answer->type)
+                to = stpcpy(stpcpy(stpcpy(to, "Content-Type: "), answer->type), "\r\n");
+        if (answer->fields.n > 0)
+                to = mempcpy(to, answer->fields.bytes, answer->fields.n);
+        head->n = (size_t)(stpcpy(stpcpy(to, fields), "\r\n") - head->bytes);
 }
 
 /* A client that takes nothing for a while is left. */
 static int write_all(cel_ctx *ctx, const bridge_http_request *request, const char *bytes, size_t n)
 {
-        bridge_http_connection *c = request->connection;
+        const bridge_http_connection *c = request->connection;
         int r = 0;
 
         for (size_t at = 0; at < n && r >= 0; at += (size_t)(r > 0 ? r : 0)) {
-                CEL_WITHIN_MS(ctx, c->server->options.silence_ms);
+                int64_t left_ms = c->server->options.silence_ms;
 
-                begin_silence(ctx, c, ANSWER_STALL_MS);
-                do
-                        r = write_piece(ctx, c, bytes + at, n - at);
-                while (may_wait_on(ctx, request, r, n));
+                do {
+                        CEL_WITHIN_MS(ctx, STALL_MS);
+                        r = cel_stream_write(ctx, c->stream, bytes + at, n - at);
+                } while (may_wait_on(ctx, request, r, ANSWER_STALL_MS, n) && (left_ms -= STALL_MS) > 0);
         }
         return r;
 }
@@ -420,16 +421,17 @@ static const char without_memory[] = "HTTP/1.1 503 Service Unavailable\r\nConten
                                      "Connection: close\r\nRetry-After: 1\r\n\r\n";
 
 /* HEAD, 204 and 304 are answered without a body. */
-static int write_answer(cel_ctx *ctx, const bridge_http_request *request, bool is_head)
+static int write_answer(cel_ctx *ctx, const bridge_http_request *request)
 {
         const bridge_http_answer *answer = &request->answer;
         bridge_http_connection *c = request->connection;
         bridge_text head = {.bytes_max = FIELDS_BYTES_MAX + SMALL_BYTES};
+        bool is_head = request->head.method && strcmp(request->head.method, "HEAD") == 0;
         bool with_body = !is_head && answer->status != 204 && answer->status != 304;
         bool together = with_body && answer->body.n <= SMALL_BYTES;
         CEL_WITHIN_MS(ctx, ANSWER_MS_MAX);
 
-        put_head(&head, c->server, answer, c->ends);
+        put_head(&head, c, answer);
         if (together)
                 bridge_text_put(&head, answer->body.bytes, answer->body.n);
         bool is_whole = !answer->fields.error && !answer->body.error && !head.error;
@@ -439,28 +441,20 @@ static int write_answer(cel_ctx *ctx, const bridge_http_request *request, bool i
         if (is_whole && r >= 0 && with_body && !together)
                 r = write_all(ctx, request, answer->body.bytes, answer->body.n);
         bridge_text_fini(&head);
-        c->yields_at = (cel_time){0};
         return r;
-}
-
-/* Are nearly all connections taken? Better one ends with an answer than when its client is about to send. */
-static bool is_crowded(const bridge_http_server *server)
-{
-        unsigned max = server->options.connections_max;
-
-        return server->connections_n >= max - max / 8;
 }
 
 void bridge_http_send(cel_ctx *ctx, bridge_http_request *request)
 {
         bridge_http_connection *c = request->connection;
-        const bridge_http_head *head = &request->head;
-        bool is_head = head->method && strcmp(head->method, "HEAD") == 0;
+        unsigned max = c->server->options.connections_max;
 
         c->ends_in_middle = request->refusal || has_more(request);
-        c->ends = c->ends_in_middle || head->ends_connection || c->server->drains || is_crowded(c->server);
+        /* When nearly all connections are taken, one had better end with an answer than when its client is about to send. */
+        c->ends = c->ends_in_middle || request->head.ends_connection || c->server->drains ||
+                  c->server->connections_n >= max - max / 8;
         c->is_known = true;
-        if (!c->is_gone && write_answer(ctx, request, is_head) < 0)
+        if (!c->is_gone && write_answer(ctx, request) < 0)
                 c->is_gone = true;
 }
 
@@ -474,8 +468,8 @@ static void serve_request(cel_ctx *ctx, bridge_http_connection *c)
 
         memset(&request, 0, offsetof(bridge_http_request, head.fields));
         request.connection = c;
-        request.answer =
-                (bridge_http_answer){.fields.bytes_max = FIELDS_BYTES_MAX, .body.bytes_max = SIZE_MAX / 2};
+        request.answer.fields.bytes_max = FIELDS_BYTES_MAX;
+        request.answer.body.bytes_max = SIZE_MAX / 2;
         if (read_head(ctx, &request, &head) != CEL_ECLOSED)
                 options->on_request(ctx, &request, options->arg);
         bridge_text_fini(&request.answer.fields);
@@ -485,9 +479,8 @@ static void serve_request(cel_ctx *ctx, bridge_http_connection *c)
 
 /* The kernel throws an answer away if its client has sent something that nobody reads. Many clients look for an answer only when they have sent
  * all of a body. */
-static void linger(cel_ctx *ctx, bridge_http_connection *c)
+static void linger_for_client(cel_ctx *ctx, bridge_http_connection *c)
 {
-        char piece[PIECE_BYTES];
         int r = cel_stream_shutdown(ctx, c->stream) < 0 ? 0 : 1;
         CEL_WITHIN_MS(ctx, c->ends_in_middle && !c->server->drains ? UPLOAD_LINGER_MS : LINGER_MS);
 
@@ -496,7 +489,7 @@ static void linger(cel_ctx *ctx, bridge_http_connection *c)
 
                 begin_silence(ctx, c, c->ends_in_middle ? STALL_MS : 0);
                 cel_event_set(c->server->changed);
-                r = cel_stream_read(ctx, c->stream, piece, sizeof(piece));
+                r = cel_stream_read(ctx, c->stream, c->server->piece, BRIDGE_HTTP_PIECE_BYTES);
         }
 }
 
@@ -504,13 +497,13 @@ void bridge_http_connection_serve(cel_ctx *ctx, bridge_http_connection *c)
 {
         int r = 0;
 
-        c->in.bytes_max = BRIDGE_HTTP_HEAD_BYTES_MAX + PIECE_BYTES;
+        c->in.bytes_max = BRIDGE_HTTP_HEAD_BYTES_MAX + BRIDGE_HTTP_PIECE_BYTES;
         while (!c->ends && !c->is_gone && r >= 0) {
                 serve_request(ctx, c);
                 if (c->in.n > 0) /* others have their turn between requests in a row */
                         r = cel_yield(ctx);
         }
         if (!c->is_gone)
-                linger(ctx, c);
+                linger_for_client(ctx, c);
         bridge_text_fini(&c->in);
 }

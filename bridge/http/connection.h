@@ -4,17 +4,19 @@
 #ifndef CELADON_BRIDGE_HTTP_CONNECTION_H
 #define CELADON_BRIDGE_HTTP_CONNECTION_H
 
+#include "base/list.h"
 #include "bridge/http/server.h"
 
 #include <celadon/sync.h>
 #include <time.h>
 
+enum { BRIDGE_HTTP_PIECE_BYTES = 4000 }; /* read at once */
+
 typedef struct bridge_http_connection {
-        struct bridge_http_connection *next, **at; /* in its server's list; `at` is what points to this one */
-        bridge_http_server *server;                /* borrowed */
-        cel_stream *stream;                        /* owned */
-        cel_time
-                yields_at; /* its client is waited for, and others may have its place or memory from then on; 0: it is not */
+        cel__list node;             /* in its server's connections */
+        bridge_http_server *server; /* borrowed */
+        cel_stream *stream;         /* owned */
+        cel_time yields_at;  /* from then on others may have its place or memory; 0: it is not silent */
         cel_time silent_at;  /* its client has ended its side then, and may still listen; 0: it has not */
         bool is_idle;        /* it is waited for with nothing under way */
         bool is_known;       /* it has had an answer */
@@ -27,16 +29,18 @@ typedef struct bridge_http_connection {
 
 struct bridge_http_server {
         bridge_http_options options;
-        cel_listener *listener;              /* owned */
-        cel_scope *scope;                    /* borrowed */
-        bridge_http_connection *connections; /* a list; each is its own task's */
+        cel_listener *listener; /* owned */
+        cel_scope *scope;       /* borrowed */
+        cel__list connections;  /* the oldest first; each is its own task's */
         unsigned connections_n;
-        cel_event
-                *changed; /* owned; set when one has ended, has had its last answer, or waits for a request */
-        bool is_short;    /* of descriptors or memory, as has been logged */
-        bool drains;      /* each answer is the last one of its connection */
+        cel_event *changed; /* owned; set when one has ended, or may be closed at once */
+        bool is_short;      /* of descriptors or memory, as has been logged */
+        bool drains;        /* each answer is the last one of its connection */
         time_t date_s;
         char date[50]; /* a line of that second, as answers have it */
+
+        /* All connections read into this, so one that waits holds no memory. No other task runs between a read and the use of its bytes. */
+        char piece[BRIDGE_HTTP_PIECE_BYTES];
 };
 
 /* Answer requests until the connection ends.

@@ -8,12 +8,17 @@
  * character in it but the tab. */
 #include "bridge/http/head.h"
 
+#include "bridge/text/text.h"
+
 #include <celadon/error.h>
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
-static int refuse(const char **ret_why, const char *why)
+enum { LENGTH_DIGITS_MAX = 18 };
+
+static int refuse_head(const char **ret_why, const char *why)
 {
         *ret_why = why;
         return CEL_EPROTO;
@@ -39,18 +44,18 @@ int bridge_http_head_end(const char *bytes, size_t n, size_t *looked, const char
         for (; at < n; at++) {
                 unsigned char c = (unsigned char)bytes[at];
 
-                if ((c >= ' ' && c != 127) || c == '\t')
+                if (__builtin_expect(c >= ' ' && c < 127, true) || c > 127 || c == '\t')
                         continue;
                 if (c != '\r')
-                        return refuse(ret_why, c == '\n' ? "a line ends with LF alone, not with CRLF"
-                                                         : "the head has a control character");
+                        return refuse_head(ret_why, c == '\n' ? "a line ends with LF alone, not with CRLF"
+                                                              : "the head has a control character");
                 if (at + 1 == n)
                         break; /* its LF is still to come */
                 if (bytes[at + 1] != '\n')
-                        return refuse(ret_why, "the head has a CR without LF");
+                        return refuse_head(ret_why, "the head has a CR without LF");
                 at++;
                 if (at == 1)
-                        return refuse(ret_why, "the request begins with an empty line");
+                        return refuse_head(ret_why, "the request begins with an empty line");
                 if (at >= 3 && bytes[at - 2] == '\n')
                         return (int)at + 1;
         }
@@ -58,7 +63,7 @@ int bridge_http_head_end(const char *bytes, size_t n, size_t *looked, const char
         /* A body without a length must not wait here for its end, which would be the next request. */
         return bridge_http_head_can_begin(bytes, n)
                        ? 0
-                       : refuse(ret_why, "the first line does not begin with a method and a target");
+                       : refuse_head(ret_why, "the first line does not begin with a method and a target");
 }
 
 /* Cut off the next line of a whole head, and return it. */
@@ -109,14 +114,14 @@ static int read_request_line(char *line, bridge_http_head *head, const char **re
         char *target = line + token_bytes(line);
 
         if (target == line || *target != ' ')
-                return refuse(ret_why, "the first line does not begin with a method and a space");
+                return refuse_head(ret_why, "the first line does not begin with a method and a space");
         *target++ = '\0';
         char *version = target + strcspn(target, " \t");
         target = cut_host(target, version, head);
         if (*target != '/')
-                return refuse(ret_why, "the target does not begin with /, and is no URL");
+                return refuse_head(ret_why, "the target does not begin with /, and is no URL");
         if (strcmp(version, " HTTP/1.1") != 0 && strcmp(version, " HTTP/1.0") != 0)
-                return refuse(ret_why, "the first line does not end with HTTP/1.1 or HTTP/1.0");
+                return refuse_head(ret_why, "the first line does not end with HTTP/1.1 or HTTP/1.0");
         head->ends_connection = version[strlen(" HTTP/1.")] == '0';
         *version = '\0';
         head->method = line;
@@ -127,6 +132,15 @@ static int read_request_line(char *line, bridge_http_head *head, const char **re
         return 0;
 }
 
+bool bridge_http_query_next(char **query, char **ret_name, char **ret_value)
+{
+        *ret_value = strsep(query, "&");
+        for (char *plus = *ret_value; (plus = strchr(plus, '+'));)
+                *plus = ' ';
+        *ret_name = strsep(ret_value, "=");
+        return bridge_percent_decode(*ret_name) && (!*ret_value || bridge_percent_decode(*ret_value));
+}
+
 /* --- Fields ----------------------------------------------------------------------------------- */
 
 static int read_field(char *line, bridge_http_head *head, const char **ret_why)
@@ -134,33 +148,31 @@ static int read_field(char *line, bridge_http_head *head, const char **ret_why)
         size_t n = token_bytes(line);
 
         if (*line == ' ' || *line == '\t')
-                return refuse(ret_why, "a line of the head is folded");
+                return refuse_head(ret_why, "a line of the head is folded");
         if (n == 0 || line[n] != ':')
-                return refuse(ret_why, "a line of the head does not begin with a name and a colon");
-        if (head->fields_n == BRIDGE_HTTP_FIELDS_MAX) {
-                *ret_why = "the head has more than 100 lines";
-                return CEL_ETOOBIG;
-        }
+                return refuse_head(ret_why, "a line of the head does not begin with a name and a colon");
         line[n] = '\0';
         char *value = line + n + 1 + strspn(line + n + 1, " \t"), *end = value + strlen(value);
         while (end > value && (end[-1] == ' ' || end[-1] == '\t'))
                 end--;
         *end = '\0';
-        head->fields[head->fields_n++] = (bridge_http_field){line, value};
+        head->fields[head->fields_n++] = (bridge_http_field){(uint16_t)(line - head->method), (uint16_t)n,
+                                                             (uint16_t)(value - head->method)};
         return 0;
 }
 
-/* The first letter decides about most, without a call. */
-static bool is_named(const bridge_http_field *field, const char *name)
+/* The length decides about most, without a call. */
+static bool is_named(const bridge_http_head *head, unsigned i, const char *name)
 {
-        return (*field->name | ' ') == (*name | ' ') && strcasecmp(field->name, name) == 0;
+        return head->fields[i].name_bytes == strlen(name) &&
+               strcasecmp(head->method + head->fields[i].name_at, name) == 0;
 }
 
 const char *bridge_http_head_get(const bridge_http_head *head, const char *name)
 {
         for (unsigned i = 0; i < head->fields_n; i++)
-                if (is_named(&head->fields[i], name))
-                        return head->fields[i].value;
+                if (is_named(head, i, name))
+                        return head->method + head->fields[i].value_at;
         return NULL;
 }
 
@@ -179,17 +191,6 @@ static bool has_item(const char *list, const char *item)
         }
 }
 
-static int read_length(const char *value, uint64_t *ret_bytes)
-{
-        size_t n = strspn(value, "0123456789");
-
-        if (n == 0 || value[n] || n > 18)
-                return CEL_EPROTO;
-        for (*ret_bytes = 0; *value; value++)
-                *ret_bytes = *ret_bytes * 10 + (uint64_t)(*value - '0');
-        return 0;
-}
-
 /* Read the fields about the connection and the body. There is one way to say where a body ends. */
 static int read_framing(bridge_http_head *head, const char **ret_why)
 {
@@ -197,32 +198,35 @@ static int read_framing(bridge_http_head *head, const char **ret_why)
         unsigned hosts = 0, lengths = 0, codings = 0;
 
         for (unsigned i = 0; i < head->fields_n; i++) {
-                bridge_http_field *field = &head->fields[i];
-                const char *value = field->value;
+                const char *value = head->method + head->fields[i].value_at;
 
-                if (is_named(field, "Host")) {
+                if (is_named(head, i, "Host")) {
                         hosts++;
-                        field->value = head->host ? head->host : value;
-                } else if (is_named(field, "Content-Length")) {
+                        if (head->host)
+                                head->fields[i].value_at = (uint16_t)(head->host - head->method);
+                } else if (is_named(head, i, "Content-Length")) {
+                        size_t n = strspn(value, "0123456789");
+
                         lengths++;
-                        if (read_length(value, &head->body_bytes) < 0)
-                                return refuse(ret_why, "Content-Length is no number");
-                } else if (is_named(field, "Transfer-Encoding")) {
+                        if (n == 0 || value[n] || n > LENGTH_DIGITS_MAX)
+                                return refuse_head(ret_why, "Content-Length is no number");
+                        head->body_bytes = strtoull(value, NULL, 10);
+                } else if (is_named(head, i, "Transfer-Encoding")) {
                         codings++;
                         if (strcasecmp(value, "chunked") != 0)
-                                return refuse(ret_why, "Transfer-Encoding is not chunked");
-                } else if (is_named(field, "Connection")) {
+                                return refuse_head(ret_why, "Transfer-Encoding is not chunked");
+                } else if (is_named(head, i, "Connection")) {
                         head->ends_connection |= has_item(value, "close");
-                } else if (is_named(field, "Expect")) {
+                } else if (is_named(head, i, "Expect")) {
                         head->expects_continue |= !is_1_0 && strcasecmp(value, "100-continue") == 0;
                 }
         }
         head->is_chunked = codings > 0;
         if (hosts > 1 || (hosts == 0 && !is_1_0))
-                return refuse(ret_why, hosts ? "there are two Host" : "Host is missing");
+                return refuse_head(ret_why, hosts ? "there are two Host" : "Host is missing");
         if (lengths + codings > 1)
-                return refuse(ret_why, "the length of the body is said twice");
-        return codings > 0 && is_1_0 ? refuse(ret_why, "HTTP/1.0 has no Transfer-Encoding") : 0;
+                return refuse_head(ret_why, "the length of the body is said twice");
+        return codings > 0 && is_1_0 ? refuse_head(ret_why, "HTTP/1.0 has no Transfer-Encoding") : 0;
 }
 
 int bridge_http_head_read(char *bytes, size_t n, bridge_http_head *ret_head, const char **ret_why)
@@ -231,7 +235,12 @@ int bridge_http_head_read(char *bytes, size_t n, bridge_http_head *ret_head, con
 
         memset(ret_head, 0, offsetof(bridge_http_head, fields));
         int r = read_request_line(next_line(&at), ret_head, ret_why);
-        while (r >= 0 && at < end)
+        while (r >= 0 && at < end) {
+                if (ret_head->fields_n == BRIDGE_HTTP_FIELDS_MAX || n > BRIDGE_HTTP_HEAD_BYTES_MAX) {
+                        *ret_why = "the head has more than 100 lines or 16 KiB";
+                        return CEL_ETOOBIG;
+                }
                 r = read_field(next_line(&at), ret_head, ret_why);
+        }
         return r < 0 ? r : read_framing(ret_head, ret_why);
 }

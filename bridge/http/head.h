@@ -11,17 +11,17 @@
 
 enum { BRIDGE_HTTP_HEAD_BYTES_MAX = 16 * 1024, BRIDGE_HTTP_FIELDS_MAX = 100 };
 
+/* A line of the head. Its texts stand so many bytes behind `method`: with pointers, each connection would need a page more of its stack. */
 typedef struct bridge_http_field {
-        const char *name, *value;
+        uint16_t name_at, name_bytes, value_at;
 } bridge_http_field;
 
 /* All texts are borrowed from the bytes that it was read from. */
 typedef struct bridge_http_head {
         const char *method;
-        const char *
-                host; /* of a target that is a whole URL, which counts in place of the field; NULL: it is a path */
-        char *path;  /* as it came, so with its %XX */
-        char *query; /* what stands behind the ?; NULL: there is none */
+        const char *host; /* of a target that is a URL; it counts in place of the field. NULL: none */
+        char *path;       /* as it came, so with its %XX */
+        char *query;      /* what stands behind the ?; NULL: there is none */
         unsigned fields_n;
         uint64_t body_bytes; /* unless it is chunked */
         bool is_chunked;
@@ -39,10 +39,14 @@ bool bridge_http_head_can_begin(const char *bytes, size_t n);
 int bridge_http_head_end(const char *bytes, size_t n, size_t *looked, const char **ret_why);
 
 /* Read a whole head, of which bridge_http_head_end() has told the `n` bytes. They are changed.
- * Errors: CEL_EPROTO, CEL_ETOOBIG (too many lines): *ret_why is a sentence. */
+ * Errors: CEL_EPROTO, CEL_ETOOBIG (too many lines or bytes): *ret_why is a sentence. */
 int bridge_http_head_read(char *bytes, size_t n, bridge_http_head *ret_head, const char **ret_why);
 
 /* The value of the first field of that name, in any case; NULL: there is none. */
 const char *bridge_http_head_get(const bridge_http_head *head, const char *name);
+
+/* Cut the next parameter off *query, which is not NULL until all are taken, and decode it. *ret_value is NULL if it has no =.
+ * Returns false if it is encoded wrongly. */
+bool bridge_http_query_next(char **query, char **ret_name, char **ret_value);
 
 #endif

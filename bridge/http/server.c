@@ -15,38 +15,36 @@ enum {
 
 /* --- Connections ------------------------------------------------------------------------------ */
 
-static void put_in(bridge_http_server *server, bridge_http_connection *c)
+static bridge_http_connection *connection_of(cel__list *node)
 {
-        c->next = server->connections;
-        c->at = &server->connections;
-        if (c->next)
-                c->next->at = &c->next;
-        server->connections = c;
-        server->connections_n++;
+        return cel__container(node, bridge_http_connection, node);
 }
 
-static void take_out(bridge_http_server *server, bridge_http_connection *c)
-{
-        *c->at = c->next;
-        if (c->next)
-                c->next->at = c->at;
-        server->connections_n--;
-        cel_event_set(server->changed);
-}
-
-static void connection_free(bridge_http_connection *c)
-{
-        cel_stream_unref(c->stream);
-        free(c);
-}
-
-static int serve(cel_ctx *ctx, void *arg)
+static int serve_connection(cel_ctx *ctx, void *arg)
 {
         bridge_http_connection *c = arg;
 
         bridge_http_connection_serve(ctx, c);
-        take_out(c->server, c);
-        connection_free(c);
+        cel__list_remove(&c->node);
+        c->server->connections_n--;
+        cel_event_set(c->server->changed);
+        cel_stream_unref(c->stream);
+        free(c);
+        return 0;
+}
+
+static int add_connection(cel_ctx *ctx, bridge_http_server *server, cel_stream *stream)
+{
+        bridge_http_connection *c = calloc(1, sizeof(*c));
+        int r = c ? cel_spawn(ctx, server->scope, NULL, serve_connection, c, NULL) : CEL_ENOMEM;
+
+        if (r < 0) {
+                free(c);
+                return r;
+        }
+        *c = (bridge_http_connection){.server = server, .stream = cel_stream_ref(stream)};
+        cel__list_append(&server->connections, &c->node);
+        server->connections_n++;
         return 0;
 }
 
@@ -56,62 +54,38 @@ static int serve(cel_ctx *ctx, void *arg)
 static void close_most_silent(cel_ctx *ctx, const bridge_http_server *server)
 {
         bridge_http_connection *found = NULL;
-        cel_time latest = cel_ctx_now(ctx);
+        cel_time now = cel_ctx_now(ctx);
 
-        for (bridge_http_connection *c = server->connections; c; c = c->next)
-                if (c->yields_at.ns > 0 && c->yields_at.ns <= latest.ns) {
+        cel__list_for_each (node, &server->connections) {
+                bridge_http_connection *c = connection_of(node);
+
+                if (c->yields_at.ns > 0 && c->yields_at.ns <= now.ns &&
+                    (!found || c->yields_at.ns < found->yields_at.ns))
                         found = c;
-                        latest = c->yields_at;
-                }
+        }
         if (!found)
                 return;
         cel_stream_close(found->stream);
         found->yields_at = (cel_time){0};
 }
 
-static int await_change(cel_ctx *ctx, const bridge_http_server *server)
+static int await_place(cel_ctx *ctx, const bridge_http_server *server)
 {
-        CEL_WITHIN_MS(ctx, LOOK_MS);
-        int r = cel_event_wait(ctx, server->changed);
+        while (server->connections_n >= server->options.connections_max) {
+                CEL_WITHIN_MS(ctx, LOOK_MS);
 
-        return r == CEL_ETIMEDOUT ? 0 : r;
-}
-
-static int make_room(cel_ctx *ctx, const bridge_http_server *server)
-{
-        int r = 0;
-
-        while (server->connections_n >= server->options.connections_max && r >= 0) {
                 cel_event_clear(server->changed);
                 close_most_silent(ctx, server);
-                r = await_change(ctx, server);
+                if (cel_event_wait(ctx, server->changed) == CEL_ECANCELED)
+                        return CEL_ECANCELED;
         }
-        return r;
+        return 0;
 }
 
 /* --- Serving ---------------------------------------------------------------------------------- */
 
-/* Owns: takes `stream`. */
-static int begin(cel_ctx *ctx, bridge_http_server *server, cel_stream *stream)
-{
-        bridge_http_connection *c = calloc(1, sizeof(*c));
-
-        if (!c) {
-                cel_stream_unref(stream);
-                return CEL_ENOMEM;
-        }
-        c->server = server;
-        c->stream = stream;
-        int r = cel_spawn(ctx, server->scope, NULL, serve, c, NULL);
-        if (r < 0)
-                connection_free(c);
-        else
-                put_in(server, c);
-        return r;
-}
-
 /* Descriptors or memory have run out. */
-static int recover(cel_ctx *ctx, bridge_http_server *server, int error)
+static int await_resources(cel_ctx *ctx, bridge_http_server *server, int error)
 {
         if (!server->is_short)
                 cel_warn(NULL, "BRIDGE-CAPACITY", "%s: a connection is not taken: %s", server->options.name,
@@ -127,18 +101,17 @@ static int take_connections(cel_ctx *ctx, void *arg)
         int r = 0;
 
         while (r != CEL_ECANCELED && r != CEL_ECLOSED) {
-                cel_stream *stream = NULL;
+                cel_auto(cel_stream) *stream = NULL;
 
                 r = cel_accept(ctx, server->listener, &stream);
                 if (r >= 0)
-                        r = make_room(ctx, server);
+                        r = await_place(ctx, server);
                 if (r >= 0)
-                        r = begin(ctx, server, CEL_TAKE(stream));
+                        r = add_connection(ctx, server, stream);
                 if (r >= 0)
                         server->is_short = false;
                 if (r < 0 && r != CEL_ECANCELED && r != CEL_ECLOSED)
-                        r = recover(ctx, server, r);
-                cel_stream_unref(stream);
+                        r = await_resources(ctx, server, r);
         }
         return r;
 }
@@ -153,6 +126,7 @@ int bridge_http_server_open(cel_ctx *ctx, cel_scope *scope, cel_listener *listen
                 return CEL_ENOMEM;
         }
         *server = (bridge_http_server){.options = *options, .listener = listener, .scope = scope};
+        cel__list_init(&server->connections);
         int r = cel_event_new(&server->changed);
         if (r >= 0)
                 r = cel_spawn(ctx, scope, options->name, take_connections, server, NULL);
@@ -170,13 +144,13 @@ void bridge_http_server_drain(cel_ctx *ctx, bridge_http_server *server, int64_t 
         int r = cel_sleep_ms(ctx, GOODBYE_MS); /* whoever balances the load learns of the end meanwhile */
 
         cel_listener_close(server->listener);
-        if (r >= 0 && server->connections)
+        if (r >= 0 && server->connections_n > 0)
                 r = cel_sleep_ms(ctx, SETTLE_MS);
-        while (server->connections && r >= 0) {
+        while (server->connections_n > 0 && r >= 0) {
                 cel_event_clear(server->changed);
-                for (const bridge_http_connection *c = server->connections; c; c = c->next)
-                        if (c->is_idle)
-                                cel_stream_close(c->stream);
+                cel__list_for_each (node, &server->connections)
+                        if (connection_of(node)->is_idle)
+                                cel_stream_close(connection_of(node)->stream);
                 r = cel_event_wait(ctx, server->changed);
         }
 }

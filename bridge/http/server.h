@@ -22,8 +22,8 @@ typedef struct bridge_http_server bridge_http_server;
 /* The server frees both texts. */
 typedef struct bridge_http_answer {
         int status;
-        bridge_text
-                fields; /* lines of the head, each with its CRLF; without Date, Connection and Content-Length */
+        const char *type;   /* static; its Content-Type; NULL: none, or in `fields` */
+        bridge_text fields; /* lines of the head with their CRLF, but Date, Connection, Content-Length */
         bridge_text body;
 } bridge_http_answer;
 
@@ -47,7 +47,8 @@ typedef struct bridge_http_request {
 } bridge_http_request;
 
 typedef struct bridge_http_options {
-        const char *name; /* of its tasks */
+        const char *name;   /* of its tasks */
+        const char *fields; /* static; lines that each answer has, with their CRLF; NULL: none */
 
         /* Fill in the answer to a request, also to one whose head cannot be read, and send it by bridge_http_send(). Runs in the connection's
          * task, and may wait. */

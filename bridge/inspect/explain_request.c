@@ -49,9 +49,9 @@ static json_t *answer_json(const bridge_incoming *in)
 /* Read the id and type that its message will have. If it is a webhook, its signature may be missing, or old. */
 static bool read_webhook(bridge_incoming *in)
 {
-        if (!bridge_webhook_read_head(in, 0) && in->outcome.problem != BRIDGE_PROBLEM_CREDENTIALS)
+        if (!bridge_webhook_read_head(in) && in->outcome.problem != BRIDGE_PROBLEM_CREDENTIALS)
                 return false;
-        in->outcome = (bridge_entry_outcome){0};
+        bridge_problem_set(in, BRIDGE_PROBLEM_NONE, NULL);
         return bridge_webhook_read_body(in);
 }
 
@@ -71,7 +71,6 @@ static int explain(const bridge_config *config, bridge_incoming *in, json_t **re
         else if (http->status == 0 && read_webhook(in) && !bridge_challenge_answer_body(in) &&
                  bridge_entry_message_make(in))
                 r = message_json(entry, &in->message, &message);
-        bridge_entry_message_fini(&in->message);
         if (http->status != 0) /* it only asks whether the address is right */
                 *ret_json = json_pack("{s:s, s:{s:i, s:s}}", "route", entry->name, "answer", "status",
                                       http->status, "text", http->body.bytes ? http->body.bytes : "");
@@ -96,7 +95,7 @@ int bridge_explain_request(const bridge_config *config, const bridge_explained_r
         bridge_text_put(&in.body, request->body, request->body_bytes);
         int r = head.error ? head.error : in.body.error;
         if (r >= 0 && bridge_http_head_read(head.bytes, head.n, &http.head, &why) < 0)
-                bridge_problem_set(&in, BRIDGE_PROBLEM_MALFORMED, why);
+                bridge_problem_set(&in, BRIDGE_PROBLEM_MALFORMED, "%s", why);
         else if (r >= 0)
                 r = explain(config, &in, ret_json);
         if (r >= 0 && in.outcome.problem)
@@ -104,6 +103,6 @@ int bridge_explain_request(const bridge_config *config, const bridge_explained_r
         bridge_text_fini(&http.answer.fields);
         bridge_text_fini(&http.answer.body);
         bridge_text_fini(&head);
-        bridge_text_fini(&in.body);
+        bridge_incoming_fini(&in);
         return r < 0 ? r : !*ret_json ? CEL_ENOMEM : !in.outcome.problem;
 }

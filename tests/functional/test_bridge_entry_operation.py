@@ -64,7 +64,8 @@ def test_a_paused_route_says_so_until_it_is_resumed(bus, ask):
     assert client.send('/orders')[0] == 202
     assert admin.post('/routes/orders/probe').status == 409
     assert admin.post('/routes/orders/pause').status == 200
-    assert client.code('/orders') == (503, 'paused')
+    status, answer, fields = client.send('/orders')
+    assert (status, answer['code'], fields['Connection']) == (503, 'paused', None)  # its small body was read
     assert admin.ask('/readyz').json() == {'ready': True, 'reasons': [], 'notes': ['route orders is paused']}
     assert [one['name'] for one in admin.ask('/routes?state=paused').json()] == ['orders']
     bridge.reload(entry_config(bus.url(), SHOP, {**ORDERS, 'max_message': 1000}, port=client.port, admin=ADMIN))

@@ -156,3 +156,17 @@ def test_whichever_allocation_fails_no_request_is_refused_for_good(ask, memory, 
         for message in messages:
             assert json.loads(message['body']) in (json.loads(BODY), [json.loads(BODY)]) and message['content_type'] == 'application/json'
             assert name in (None, message['message_id'])
+
+
+def test_whichever_allocation_fails_a_kept_connection_gets_an_answer(ask, memory, tmp_path):
+    hooks = {'name': 'hooks', 'from': {'http': {'path': '/hooks', 'challenge': 'token'}}, 'to': {'queue': 'hooks'}}
+    bridge, client = ask(f'bus://{tmp_path}/bus.db', hooks, environment=memory.environment)
+    statuses = set()
+    for number in range(1, 20):
+        client.close()
+        assert client.send('/hooks?token=a', None, 'GET')[:2] == (200, b'a')
+        memory.let_fail(number)
+        statuses.add(client.send('/hooks?token=a', None, 'GET')[0])
+        memory.let_fail(0)
+    assert statuses == {200, 503}
+    assert bridge.drain() == 0
