@@ -8,7 +8,7 @@
 
 #include <string.h>
 
-enum { SECRETS_MAX = 4 };
+enum { SECRETS_MAX = 4, URLS_MAX = 8 };
 
 /* --- Who may ---------------------------------------------------------------------------------- */
 
@@ -186,7 +186,8 @@ static bool check_listen(bridge_decoder *d, const bridge_schema_field *field, co
 static const bridge_schema_field http_fields[] = {
         {BRIDGE_KEY("listen", bridge_read_text, char *, bridge_http_config, listen), .required = true,
          .check = check_listen},
-        {BRIDGE_KEY("url", bridge_read_text, char *, bridge_http_config, url), .check = bridge_check_origin},
+        {BRIDGE_KEY("url", bridge_read_text_or_list, char **, bridge_http_config, urls), .max = URLS_MAX,
+         .check = bridge_check_origin},
         {BRIDGE_KEY("auth", bridge_read_guard_auth, bridge_guard_config, bridge_http_config, guard),
          .section = &bridge_guard_auth_section},
 };
@@ -205,7 +206,7 @@ void bridge_check_guards(bridge_decoder *d, const bridge_config *config, const b
 {
         const bridge_http_config *http = &config->http;
 
-        if (http->guard.kind != BRIDGE_GUARD_UNSAID || !(http->url || listens_to_others(http)))
+        if (http->guard.kind != BRIDGE_GUARD_UNSAID || !(http->urls || listens_to_others(http)))
                 return;
         for (size_t i = 0; i < config->entries_n; i++)
                 if (config->entries[i].guard.kind == BRIDGE_GUARD_UNSAID) {

@@ -35,7 +35,7 @@ typedef struct bridge_guard_config {
 
 typedef struct bridge_http_config {
         char *listen; /* owned; NULL: nowhere */
-        char *url;    /* owned; scheme, host and port by which others ask; NULL: those of `listen` */
+        char **urls; /* owned; each has a scheme, host and port by which others ask; NULL: those of `listen` */
         bridge_guard_config guard; /* of routes that have none */
 } bridge_http_config;
 

@@ -100,31 +100,28 @@ static bool find_secret(cel_ctx *ctx, bridge_incoming *in, const char *sent)
 
 /* --- A request -------------------------------------------------------------------------------- */
 
-/* Is it the host of this URL, at any port? */
-static bool is_host_of(const char *url, const char *host)
-{
-        const char *name = strstr(url, "://") + 3;
-        size_t n = strcspn(name, ":/");
-
-        return strncasecmp(host, name, n) == 0 && (!host[n] || host[n] == ':');
-}
-
-/* A page's owner can have any name lead here, so the name must be known, unless the page would need a secret. */
+/* A page's owner can have any name lead here, so the name must be known, at any port, unless the page would need a secret. */
 bool bridge_guard_check_page(const bridge_http_config *http, bridge_incoming *in)
 {
         const bridge_http_head *head = &in->request->head;
         const char *host = bridge_http_head_get(head, "Host"), *origin = bridge_http_head_get(head, "Origin"),
                    *site = bridge_http_head_get(head, "Sec-Fetch-Site");
-        bool is_open = !in->entry || in->entry->guard.secrets_n == 0;
+        bool is_known = !host || (in->entry && in->entry->guard.secrets_n > 0) ||
+                        bridge_admin_host_is_plain(host);
+        bool is_own = !origin;
 
-        if (is_open && host && !bridge_admin_host_is_plain(host) &&
-            !(http->url && is_host_of(http->url, host)))
+        for (char *const *url = http->urls; url && *url; url++) {
+                const char *name = strstr(*url, "://") + 3;
+                size_t n = strcspn(name, ":/");
+
+                is_known = is_known || (strncasecmp(host, name, n) == 0 && (!host[n] || host[n] == ':'));
+                is_own = is_own || (strstr(origin, "://") && bridge_is_same_origin(*url, origin));
+        }
+        if (!is_known)
                 return bridge_problem_set(
                         in, BRIDGE_PROBLEM_FOREIGN,
                         "ask for this host as localhost, by its address, or as \"url\" in \"http\" says");
-        if (origin && !(http->url && strstr(origin, "://") && bridge_is_same_origin(http->url, origin)))
-                return bridge_problem_set(in, BRIDGE_PROBLEM_FOREIGN, NULL);
-        return !site || strcmp(site, "same-origin") == 0 || strcmp(site, "none") == 0 ||
+        return (is_own && (!site || strcmp(site, "same-origin") == 0 || strcmp(site, "none") == 0)) ||
                bridge_problem_set(in, BRIDGE_PROBLEM_FOREIGN, NULL);
 }
 

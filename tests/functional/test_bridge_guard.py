@@ -135,6 +135,15 @@ def test_pages_of_others_may_not_send(bus, ask, place):
     assert bridge.drain() == 0
 
 
+def test_a_bridge_may_have_several_names(bus, ask):
+    bridge, client = ask(bus.url(), OPEN, http={'url': ['http://celadon:8090', 'https://celadon.shop.svc'], 'auth': 'none'})
+    for headers in ({'Host': 'celadon:8090'}, {'Host': 'celadon.shop.svc'}, {'Origin': 'http://celadon:8090'}, {'Origin': 'https://celadon.shop.svc'}):
+        assert client.send('/open', **headers)[0] == 202
+    for headers in ({'Host': 'celadon.shop'}, {'Origin': 'http://celadon.shop.svc'}):
+        assert client.code('/open', **headers) == (403, 'foreign')
+    assert bridge.drain() == 0
+
+
 @pytest.mark.long
 def test_a_browser_is_refused_what_a_foreign_page_asks_for(bus, ask, api):
     """It does not tell what an image was answered, so a request for one goes to another server first."""
