@@ -5,7 +5,7 @@
  *     http_load post PORT PATH TASKS SECONDS PER-SECOND BODY         see rpc_load.h; PER-SECOND 0: as fast as it goes
  *     http_load publish URL QUEUE TASKS SECONDS PER-SECOND BODY      the same by cel_publish()
  *
- * Before "end" it prints how many were sent in all. Any answer but a 2xx ends it. */
+ * Before "end" it prints how many were sent in all. A request that gets a 503 is sent again; any other answer but a 2xx ends it, and so does none. */
 #include "rpc_load.h"
 
 #include <celadon/celadon.h>
@@ -60,6 +60,7 @@ static bool is_whole(const char *answer, size_t n)
                n >= (size_t)(end + 4 - answer) + strtoul(length + strlen("Content-Length: "), NULL, 10);
 }
 
+/* Errors: CEL_EAGAIN: the answer is a 503. */
 static int post(cel_ctx *ctx, const job *j, cel_stream *stream)
 {
         char answer[ANSWER_BYTES_MAX] = "";
@@ -73,6 +74,8 @@ static int post(cel_ctx *ctx, const job *j, cel_stream *stream)
                 n += r > 0 ? (size_t)r : 0;
                 answer[n] = '\0';
         }
+        if (r >= 0 && strncmp(answer, "HTTP/1.1 503", 12) == 0)
+                return CEL_EAGAIN;
         return r < 0 || strncmp(answer, "HTTP/1.1 2", 10) == 0 ? r : cel_fail(ctx, CEL_EPROTO, "%s", answer);
 }
 
@@ -88,7 +91,9 @@ static int send_all(cel_ctx *ctx, void *arg)
                         break;
                 int64_t begun_ns = rpc_load_now_ns();
                 j->sent++;
-                r = j->bus ? publish(ctx, j) : post(ctx, j, stream);
+                do
+                        r = j->bus ? publish(ctx, j) : post(ctx, j, stream);
+                while (r == CEL_EAGAIN);
                 if (r >= 0 && !rpc_load_note(j->load, begun_ns))
                         break;
         }
@@ -97,7 +102,7 @@ static int send_all(cel_ctx *ctx, void *arg)
 
 /* --- The run ---------------------------------------------------------------------------------- */
 
-static int run(cel_ctx *ctx, void *arg)
+static int run_job(cel_ctx *ctx, void *arg)
 {
         job *j = arg;
         cel_scope *scope;
@@ -144,7 +149,7 @@ int main(int argc, char **argv)
                      "Content-Length: %zu\r\n\r\n%s",
                      j.name, strlen(j.body), j.body) < 0)
                 return 1;
-        cel_main(run, &j);
+        cel_main(run_job, &j);
         rpc_load_free(j.load);
         free(j.request);
         return j.status;

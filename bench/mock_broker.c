@@ -40,13 +40,13 @@ typedef struct connection {
 
 static atomic_uint messages; /* since the last queue.purge */
 
-static void put(connection *c, uint16_t number, amqp_method_number_t id, const void *method)
+static void put_method(connection *c, uint16_t number, amqp_method_number_t id, const void *method)
 {
         micro_expect(cel__frame_put_method(&c->out, number, id, method), "an answer");
 }
 
 /* In AMQP the answer to a request has the next number. Its fields are 0 and "", but for the count. */
-static void answer(connection *c, const cel__frame *frame)
+static void answer_method(connection *c, const cel__frame *frame)
 {
         static const amqp_connection_tune_t tune = {.channel_max = CHANNELS_MAX,
                                                     .frame_max = FRAME_BYTES_MAX};
@@ -58,7 +58,7 @@ static void answer(connection *c, const cel__frame *frame)
 
         switch (id) {
         case AMQP_CONNECTION_START_OK_METHOD:
-                put(c, 0, AMQP_CONNECTION_TUNE_METHOD, &tune);
+                put_method(c, 0, AMQP_CONNECTION_TUNE_METHOD, &tune);
                 break;
         case AMQP_CONNECTION_TUNE_OK_METHOD:
         case AMQP_BASIC_PUBLISH_METHOD:
@@ -67,14 +67,14 @@ static void answer(connection *c, const cel__frame *frame)
                 ok.purged.message_count = atomic_exchange(&messages, 0);
                 /* fall through */
         default:
-                put(c, frame->channel, id + 1, &ok);
+                put_method(c, frame->channel, id + 1, &ok);
         }
 }
 
-static void take(connection *c, const cel__frame *frame)
+static void take_frame(connection *c, const cel__frame *frame)
 {
         if (frame->type == CEL__FRAME_METHOD) {
-                answer(c, frame);
+                answer_method(c, frame);
         } else if (frame->type == CEL__FRAME_HEARTBEAT) {
                 micro_expect(cel__frame_put_heartbeat(&c->out), "a heartbeat");
         } else {
@@ -87,7 +87,7 @@ static void take(connection *c, const cel__frame *frame)
 }
 
 /* All that has come is counted before any of it is confirmed. */
-static void confirm(connection *c)
+static void confirm_messages(connection *c)
 {
         for (uint16_t i = 1; i <= CHANNELS_MAX; i++) {
                 channel *on = &c->channels[i];
@@ -97,11 +97,11 @@ static void confirm(connection *c)
                         continue;
                 atomic_fetch_add(&messages, (unsigned)(on->n - on->confirmed));
                 on->confirmed = on->n;
-                put(c, i, AMQP_BASIC_ACK_METHOD, &ack);
+                put_method(c, i, AMQP_BASIC_ACK_METHOD, &ack);
         }
 }
 
-static bool receive(connection *c)
+static bool receive_bytes(connection *c)
 {
         ssize_t n = recv(c->fd, cel__buf_reserve(&c->in, READ_BYTES, NULL), READ_BYTES, 0);
 
@@ -110,7 +110,7 @@ static bool receive(connection *c)
         return n > 0;
 }
 
-static bool flush(connection *c)
+static bool send_answers(connection *c)
 {
         size_t n = cel__buf_used(&c->out);
         bool sent = n == 0 || send(c->fd, cel__buf_head(&c->out), n, MSG_NOSIGNAL) == (ssize_t)n;
@@ -119,7 +119,7 @@ static bool flush(connection *c)
         return sent;
 }
 
-static void *serve(void *arg)
+static void *serve_client(void *arg)
 {
         connection *c = arg;
         const amqp_connection_start_t start = {.version_minor = 9,
@@ -129,18 +129,18 @@ static void *serve(void *arg)
         size_t consumed;
         int r = 0;
 
-        while (cel__buf_used(&c->in) < PROTOCOL_HEADER_BYTES && receive(c))
+        while (cel__buf_used(&c->in) < PROTOCOL_HEADER_BYTES && receive_bytes(c))
                 ;
         cel__buf_consume(&c->in, PROTOCOL_HEADER_BYTES);
-        put(c, 0, AMQP_CONNECTION_START_METHOD, &start);
-        while (flush(c) && receive(c)) {
+        put_method(c, 0, AMQP_CONNECTION_START_METHOD, &start);
+        while (send_answers(c) && receive_bytes(c)) {
                 while ((r = cel__frame_parse(cel__buf_head(&c->in), cel__buf_used(&c->in), FRAME_BYTES_MAX,
                                              &frame, &consumed)) > 0) {
-                        take(c, &frame);
+                        take_frame(c, &frame);
                         cel__buf_consume(&c->in, consumed);
                 }
                 micro_expect(r, "a frame");
-                confirm(c);
+                confirm_messages(c);
         }
         close(c->fd);
         cel__buf_fini(&c->in);
@@ -170,7 +170,7 @@ int main(void)
                 setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
                 cel__buf_init(&c->in, FRAME_BYTES_MAX + 2 * READ_BYTES);
                 cel__buf_init(&c->out, ANSWER_BYTES_MAX);
-                micro_expect(-pthread_create(&thread, NULL, serve, c), "a thread");
+                micro_expect(-pthread_create(&thread, NULL, serve_client, c), "a thread");
                 pthread_detach(thread);
         }
 }
