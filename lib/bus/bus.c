@@ -161,7 +161,8 @@ int cel__bus_open(cel_ctx *ctx, const cel__bus_options *options, cel__bus **ret_
                 cel__list_init(lists[i]);
         bus->flush.run = here_flush;
         cel__timer_init(&bus->patience, here_lose_patience);
-        consume_init(bus);
+        cel__table_init(bus->leases);
+        bus->mail.deliver = consume_on_mail;
         bus->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
         if (bus->wake < 0 || cel_future_new(&bus->ended) < 0 || start_thread(ctx, bus) < 0) {
                 bus_unref(bus);
@@ -248,6 +249,7 @@ void call_unref(call *c)
         cel_future_unref(c->done);
         if (c->fini)
                 c->fini(c);
+        free(c->packet);
         free(c);
 }
 
@@ -350,11 +352,6 @@ static int run_publish(cel__bus *bus, job *j)
         return r;
 }
 
-static void fini_publish(call *c)
-{
-        free(c->packet);
-}
-
 int cel__bus_publish(cel_ctx *ctx, cel__bus *bus, const cel_message *message, bool mandatory, bool is_reply)
 {
         call *c;
@@ -366,7 +363,6 @@ int cel__bus_publish(cel_ctx *ctx, cel__bus *bus, const cel_message *message, bo
         int r = call_new(ctx, sizeof(*c), run_publish, &c);
         if (r < 0)
                 return r;
-        c->fini = fini_publish;
         c->mandatory = mandatory;
         c->job.small = true;
         r = packet_new(message, &c->packet);
@@ -410,8 +406,9 @@ static int copy_text(cel_ctx *ctx, const char **text, char *copy)
         return 0;
 }
 
-static int queue_call_new(cel_ctx *ctx, const cel_queue *queue, int (*run)(cel__bus *bus, job *j),
-                          queue_call **ret_call)
+/* Have `run` done with a copy of `queue`, and wait for that. `ret_state` may be NULL. */
+static int call_about_queue(cel_ctx *ctx, cel__bus *bus, const cel_queue *queue,
+                            int (*run)(cel__bus *bus, job *j), cel_queue_state *ret_state)
 {
         queue_call *q;
         int r = call_new(ctx, sizeof(*q), run, &q);
@@ -428,35 +425,24 @@ static int queue_call_new(cel_ctx *ctx, const cel_queue *queue, int (*run)(cel__
         if (r >= 0 && queue->arguments && cel_headers_copy(queue->arguments, &q->arguments) < 0)
                 r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
         q->queue.arguments = q->arguments;
-        if (r < 0)
-                call_unref(&q->call);
-        else
-                *ret_call = q;
-        return r;
-}
-
-static bool is_own(const cel__bus *bus, const char *name)
-{
-        return name && strstr(name, bus->own);
+        if (r >= 0)
+                r = call_do(ctx, bus, &q->call);
+        if (r >= 0 && ret_state)
+                *ret_state = q->state;
+        call_unref(&q->call);
+        return r < 0 ? r : 0;
 }
 
 static int run_declare(cel__bus *bus, job *j)
 {
         const queue_call *q = cel__container(j, queue_call, call.job);
 
-        return store_declare(&bus->store, &q->queue, is_own(bus, q->queue.name));
+        return store_declare(&bus->store, &q->queue, q->queue.name && strstr(q->queue.name, bus->own));
 }
 
 int cel__bus_declare(cel_ctx *ctx, cel__bus *bus, const cel_queue *queue)
 {
-        queue_call *q;
-        int r = queue_call_new(ctx, queue, run_declare, &q);
-
-        if (r < 0)
-                return r;
-        r = call_do(ctx, bus, &q->call);
-        call_unref(&q->call);
-        return r;
+        return call_about_queue(ctx, bus, queue, run_declare, NULL);
 }
 
 static int run_inspect(cel__bus *bus, job *j)
@@ -468,16 +454,7 @@ static int run_inspect(cel__bus *bus, job *j)
 
 int cel__bus_inspect(cel_ctx *ctx, cel__bus *bus, const char *name, cel_queue_state *ret_state)
 {
-        queue_call *q;
-        int r = queue_call_new(ctx, &(cel_queue){.name = name}, run_inspect, &q);
-
-        if (r < 0)
-                return r;
-        r = call_do(ctx, bus, &q->call);
-        if (r >= 0)
-                *ret_state = q->state;
-        call_unref(&q->call);
-        return r < 0 ? r : 0;
+        return call_about_queue(ctx, bus, &(cel_queue){.name = name}, run_inspect, ret_state);
 }
 
 typedef struct deletion {

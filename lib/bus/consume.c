@@ -180,7 +180,7 @@ void consume_deliver(cel__bus *bus)
                 call_finish(bus, cel__container(cel__list_pop(&done), call, job.node));
 }
 
-static void deliver(cel__mail *mail)
+void consume_on_mail(cel__mail *mail)
 {
         cel__bus *bus = cel__container(mail, cel__bus, mail);
 
@@ -190,19 +190,6 @@ static void deliver(cel__mail *mail)
         here_watch(bus);
         consume_deliver(bus);
         bus_unref(bus);
-}
-
-void consume_init(cel__bus *bus)
-{
-        cel__table_init(bus->leases);
-        bus->mail.deliver = deliver;
-}
-
-void consume_forget_leases(cel__bus *bus)
-{
-        for (size_t i = 0; i < CEL__TABLE_BUCKETS(bus->leases); i++)
-                cel__list_for_each (node, &bus->leases[i])
-                        cel__list_remove(node);
 }
 
 void consume_hand_over(cel__bus *bus)
@@ -232,14 +219,6 @@ void consume_hand_over(cel__bus *bus)
         }
 }
 
-/* As it would come out of the file. */
-static void settle_in(cel_message *m, const cel__bus_consumer *consumer)
-{
-        m->queue = consumer->queue_name;
-        m->exchange = m->exchange ? m->exchange : "";
-        m->routing_key = m->routing_key ? m->routing_key : "";
-}
-
 /* Returns 1: done with it, 0: later. */
 static int load_one(cel__bus *bus, store_grant *grant, size_t body_bytes_max)
 {
@@ -264,7 +243,11 @@ static int load_one(cel__bus *bus, store_grant *grant, size_t body_bytes_max)
         }
         lease->packet = CEL_TAKE(grant->content);
         if (lease->packet) {
-                settle_in(&lease->packet->message, consumer);
+                cel_message *m = &lease->packet->message; /* to be as it would come out of the file */
+
+                m->queue = consumer->queue_name;
+                m->exchange = m->exchange ? m->exchange : "";
+                m->routing_key = m->routing_key ? m->routing_key : "";
                 atomic_fetch_add(&bus->loaded, lease->packet->size);
         }
         cel__list_append(&bus->loaded_leases, &lease->news);

@@ -120,13 +120,6 @@ void here_lose_patience(cel__timer *timer)
         cel__loop_defer(bus->loop, &bus->flush);
 }
 
-static int transact(cel__bus *bus, cel__list *jobs)
-{
-        int r = store_try_begin(&bus->store, bus_now_ms());
-
-        return r < 0 ? r : store_end(&bus->store, bus_run_jobs(bus, jobs));
-}
-
 /* Returns whether it is done. */
 static bool do_jobs(cel__bus *bus)
 {
@@ -147,7 +140,11 @@ static bool do_jobs(cel__bus *bus)
         if (bus->open)
                 bus_send_replies(bus, &jobs);
         bool later = can_wait(bus, &jobs);
-        int r = later ? 0 : bus->open && !needs_thread(bus) ? transact(bus, &jobs) : CEL_EBUSY;
+        int r = later                             ? 0
+                : bus->open && !needs_thread(bus) ? store_try_begin(&bus->store, bus_now_ms())
+                                                  : CEL_EBUSY;
+        if (!later && r >= 0)
+                r = store_end(&bus->store, bus_run_jobs(bus, &jobs));
         if (later) {
                 if (!cel__list_empty(&jobs))
                         be_patient(bus);

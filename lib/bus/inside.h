@@ -47,7 +47,7 @@ typedef struct call {
         _Atomic unsigned refs;           /* the caller's, and that of its job */
         cel__list node;                  /* in bus->calls */
         cel_future *done;                /* a reference */
-        void (*fini)(struct call *call); /* frees what it owns; NULL: nothing */
+        void (*fini)(struct call *call); /* frees what else it owns; NULL: nothing */
         packet *packet;                  /* owned, of a message to be published */
         bool mandatory;
         char why[SQL_WHY_BYTES]; /* it has failed: a sentence */
@@ -204,12 +204,10 @@ void consume_on_grant(void *arg, int64_t consumer, int64_t message, packet *cont
 void consume_find_lost(cel__bus *bus);
 /* Load what was granted, as far as there is room for it; of a body `body_bytes_max` at most. */
 void consume_load(cel__bus *bus, size_t body_bytes_max);
-/* What is loaded is no longer ours to look at: whoever settles it frees it. */
-void consume_forget_leases(cel__bus *bus);
 /* Hand what was loaded and the calls that have finished to the loop: all in one letter. */
 void consume_hand_over(cel__bus *bus);
 /* What a letter does, on the loop; for whoever has had the turn there. */
 void consume_deliver(cel__bus *bus);
-void consume_init(cel__bus *bus);
+void consume_on_mail(cel__mail *mail);
 
 #endif

@@ -10,7 +10,7 @@
 
 /* --- Lines ------------------------------------------------------------------------------------ */
 
-static line *find(store *s, int64_t queue)
+static line *find_line(store *s, int64_t queue)
 {
         cel__list_for_each (node, cel__table_at(s->lines, (uint64_t)queue)) {
                 line *l = cel__container(node, line, node);
@@ -88,9 +88,9 @@ static line *read_line(store *s, const sql_statement *statement)
 }
 
 /* Keep what `statement` has found, unless it is kept already. */
-static int keep(store *s, sql_statement *statement, line **ret_line)
+static int keep_line(store *s, sql_statement *statement, line **ret_line)
 {
-        line *l = find(s, sql_int(statement, 0));
+        line *l = find_line(s, sql_int(statement, 0));
 
         if (!l) {
                 l = read_line(s, statement);
@@ -107,14 +107,14 @@ static int keep(store *s, sql_statement *statement, line **ret_line)
 int line_by_id(store *s, int64_t queue, line **ret_line)
 {
         sql_statement *by_id = &s->statements[QUEUE_BY_ID];
-        line *l = find(s, queue);
+        line *l = find_line(s, queue);
 
         if (l) {
                 *ret_line = l;
                 return 1;
         }
         int r = sql_query(&s->db, by_id, "i", queue);
-        return r > 0 ? keep(s, by_id, ret_line) : r;
+        return r > 0 ? keep_line(s, by_id, ret_line) : r;
 }
 
 int line_by_name(store *s, const char *name, line **ret_line)
@@ -128,10 +128,17 @@ int line_by_name(store *s, const char *name, line **ret_line)
         }
         r = sql_query(&s->db, by_name, "t", name);
         if (r > 0)
-                r = keep(s, by_name, ret_line);
+                r = keep_line(s, by_name, ret_line);
         if (r > 0)
                 s->last = *ret_line;
         return r;
+}
+
+int line_require(store *s, const char *name, line **ret_line)
+{
+        int r = line_by_name(s, name, ret_line);
+
+        return r == 0 ? store_refuse(s, CEL_ENOTFOUND, "no queue '%s' on bus %s", name, s->db.file) : r;
 }
 
 void lines_free(store *s)
@@ -165,15 +172,13 @@ static int list_takers(store *s, line *l)
         return r;
 }
 
-static int look(store *s, line *l)
+static int look_at_queue(store *s, line *l)
 {
-        sql_statement *is_ready = &s->statements[MESSAGE_IS_READY];
+        int64_t one;
 
         if (l->looked)
                 return 0;
-        int r = sql_query(&s->db, is_ready, "i", l->queue);
-        if (r > 0)
-                sql_end(is_ready);
+        int r = store_ask(s, MESSAGE_IS_READY, "i", l->queue, &one);
         l->backlog = r > 0;
         if (r >= 0)
                 r = list_takers(s, l);
@@ -188,14 +193,14 @@ static int look(store *s, line *l)
 
 int line_has_backlog(store *s, line *l)
 {
-        int r = look(s, l);
+        int r = look_at_queue(s, l);
 
         return r < 0 ? r : l->backlog;
 }
 
 int line_take_place(store *s, line *l, taker **ret_taker)
 {
-        int r = look(s, l);
+        int r = look_at_queue(s, l);
 
         for (size_t i = 0; i < l->takers_n && r >= 0; i++) {
                 taker *t = &l->takers[(l->next + i) % l->takers_n];
@@ -226,18 +231,6 @@ int line_grant(store *s, const taker *t, int64_t message)
 }
 
 /* --- Giving out ------------------------------------------------------------------------------- */
-
-/* The first message that is ready. Returns 1, or 0. */
-static int find_first(store *s, const line *l, int64_t *ret_message)
-{
-        sql_statement *first = &s->statements[MESSAGES_READY];
-        int r = sql_query(&s->db, first, "i", l->queue);
-
-        if (r <= 0)
-                return r;
-        *ret_message = sql_int(first, 0);
-        return sql_end(first);
-}
 
 /* Write down whose the messages are that have been granted from number `from` on; one statement for those that came one behind
  * the other. */
@@ -291,20 +284,13 @@ static int give_out(store *s, line *l)
 /* The oldest go first. */
 static int shorten(store *s, line *l)
 {
-        sql_statement *count = &s->statements[MESSAGES_READY_COUNT];
-        int64_t message;
-        int r = sql_query(&s->db, count, "i", l->queue);
+        int64_t ready = 0, message;
+        int r = store_ask(s, MESSAGES_READY_COUNT, "i", l->queue, &ready);
 
-        if (r < 0)
-                return r;
-        int64_t too_many = sql_int(count, 0) - l->policy.length_max;
-        sql_end(count);
-        for (r = 1; too_many > 0 && r > 0; too_many--) {
-                r = find_first(s, l, &message);
+        for (; ready > l->policy.length_max && r >= 0; ready--) {
+                r = store_ask(s, MESSAGES_READY, "i", l->queue, &message);
                 if (r > 0)
                         r = message_die(s, l, message, "maxlen");
-                if (r == 0)
-                        r = 1;
         }
         return r < 0 ? r : 0;
 }

@@ -18,6 +18,9 @@ typedef enum statement_name {
         BEGIN_READING,
         COMMIT,
         ROLLBACK,
+        FILE_APPLICATION,
+        FILE_VERSION,
+        FILE_TABLES,
         PROCESS_ADD,
         PROCESS_OTHERS,
         PROCESS_DELETE,
@@ -118,6 +121,8 @@ typedef struct line {
  * Owns: *ret_line is the transaction's. */
 int line_by_id(store *s, int64_t queue, line **ret_line);
 int line_by_name(store *s, const char *name, line **ret_line);
+/* The same for a queue that has to be there. Errors: CEL_ENOTFOUND. */
+int line_require(store *s, const char *name, line **ret_line);
 
 /* Find a consumer with room, and take one place of it. Returns 1, or 0: nobody has any. */
 int line_take_place(store *s, line *l, taker **ret_taker);
@@ -153,6 +158,10 @@ int message_find_due(store *s);
 int message_die(store *s, line *l, int64_t message, const char *reason);
 
 int store_exec(store *s, statement_name name, const char *kinds, int64_t a, int64_t b, int64_t c);
+/* The first column of the first row that a statement finds; `kinds` is "" or "i". Returns 1, or 0: there is no row, or it has NULL. */
+int store_ask(store *s, statement_name name, const char *kinds, int64_t a, int64_t *ret_number);
+/* Delete the first queue whose name a statement finds. Returns 1, or 0: it finds none. */
+int store_delete_first(store *s, statement_name name, int64_t a);
 
 /* The queues that a message for `exchange` with `key` goes to, in s->targets. */
 int store_route(store *s, const char *exchange, const char *key);

@@ -3,7 +3,6 @@
 #include "wire/death.h"
 #include "wire/expiration.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -143,23 +142,19 @@ static int put_all(store *s, const cel_message *m)
 /* Take the queues that refuse more messages out of s->targets. Errors: CEL_ENACK: there was such a queue. */
 static int drop_full(store *s)
 {
-        sql_statement *count = &s->statements[MESSAGES_READY_COUNT];
         size_t kept = 0;
         int result = 0;
 
         for (size_t i = 0; i < s->targets_n; i++) {
-                bool full = false;
+                int64_t ready = -1; /* it stays so for a queue that takes any number */
                 line *l;
                 int r = line_by_id(s, s->targets[i], &l);
 
-                if (r > 0 && l->policy.refuses && l->policy.length_max != POLICY_NONE &&
-                    (r = sql_query(&s->db, count, "i", l->queue)) > 0) {
-                        full = sql_int(count, 0) >= l->policy.length_max;
-                        sql_end(count);
-                }
+                if (r > 0 && l->policy.refuses && l->policy.length_max != POLICY_NONE)
+                        r = store_ask(s, MESSAGES_READY_COUNT, "i", l->queue, &ready);
                 if (r < 0)
                         return r;
-                if (full)
+                if (ready >= 0 && ready >= l->policy.length_max)
                         result = store_refuse(s, CEL_ENACK,
                                               "queue \"%s\" has %lld messages and takes no more", l->name,
                                               (long long)l->policy.length_max);
@@ -384,30 +379,14 @@ static int expire_message(store *s)
         return r < 0 ? r : 1;
 }
 
-static int expire_queue(store *s)
-{
-        sql_statement *due = &s->statements[QUEUES_DUE];
-        char name[256];
-        int r = sql_query(&s->db, due, "i", s->now_ms);
-
-        if (r <= 0)
-                return r;
-        snprintf(name, sizeof(name), "%s", sql_text(due, 0));
-        sql_end(due);
-        r = store_delete(s, name);
-        return r < 0 ? r : 1;
-}
-
 static int find_next(store *s, statement_name name)
 {
-        sql_statement *next = &s->statements[name];
-        int r = sql_query(&s->db, next, "");
+        int64_t due_ms = STORE_NEVER;
+        int r = store_ask(s, name, "", 0, &due_ms);
 
-        if (r <= 0)
-                return r;
-        if (sql_has(next, 0) && sql_int(next, 0) < s->due_ms)
-                s->due_ms = sql_int(next, 0);
-        return sql_end(next);
+        if (due_ms < s->due_ms)
+                s->due_ms = due_ms;
+        return r;
 }
 
 int message_find_due(store *s)
@@ -424,7 +403,7 @@ int store_sweep(store *s)
         if (r >= 0)
                 r = 1;
         for (int i = 0; i < STORE_SWEEP_MAX && r > 0; i++)
-                r = expire_queue(s);
+                r = store_delete_first(s, QUEUES_DUE, s->now_ms);
         s->due_ms = STORE_NEVER;
         if (r >= 0)
                 r = message_find_due(s);

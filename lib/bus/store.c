@@ -68,6 +68,10 @@ static const char *const texts[STATEMENTS_N] = {
         [COMMIT] = "COMMIT",
         [ROLLBACK] = "ROLLBACK",
 
+        [FILE_APPLICATION] = "PRAGMA application_id",
+        [FILE_VERSION] = "PRAGMA user_version",
+        [FILE_TABLES] = "SELECT count(*) FROM sqlite_schema",
+
         [PROCESS_ADD] = "INSERT INTO processes(pid, since_ms) VALUES(?, ?)",
         [PROCESS_OTHERS] = "SELECT id FROM processes WHERE id <> ?",
         [PROCESS_DELETE] = "DELETE FROM processes WHERE id = ?",
@@ -164,18 +168,21 @@ int store_exec(store *s, statement_name name, const char *kinds, int64_t a, int6
         return sql_run(&s->db, &s->statements[name], kinds, a, b, c);
 }
 
-/* --- Opening ---------------------------------------------------------------------------------- */
-
-static int read_number(store *s, const char *pragma, int64_t *ret_number)
+int store_ask(store *s, statement_name name, const char *kinds, int64_t a, int64_t *ret_number)
 {
-        sql_statement statement = {.text = pragma};
-        int r = sql_query(&s->db, &statement, "");
+        sql_statement *statement = &s->statements[name];
+        int r = sql_query(&s->db, statement, kinds, a);
 
-        if (r > 0)
-                *ret_number = sql_int(&statement, 0);
-        sql_finalize(&statement);
-        return r < 0 ? r : 0;
+        if (r <= 0)
+                return r;
+        bool has_number = sql_has(statement, 0);
+        if (has_number)
+                *ret_number = sql_int(statement, 0);
+        sql_end(statement);
+        return has_number;
 }
+
+/* --- Opening ---------------------------------------------------------------------------------- */
 
 /* Messages are nobody else's to read, unless somebody says so. SQLite has made these files by now. */
 static int make_private(store *s, const char *file)
@@ -203,12 +210,6 @@ static int make_tables(store *s, const char *file)
         return r < 0 ? r : sql_script(&s->db, text);
 }
 
-/* Files of the same version from before there was this index get it, too. It is for each declaration, see free_stuck(). */
-static int make_late_index(store *s)
-{
-        return sql_script(&s->db, "CREATE INDEX IF NOT EXISTS queues_keeping ON queues(id) WHERE keeps");
-}
-
 /* Is it a bus, of a version that we know? A new one is made one; two may open it at the same time. */
 static int check_tables(store *s, const char *file, bool must_exist)
 {
@@ -216,11 +217,11 @@ static int check_tables(store *s, const char *file, bool must_exist)
         int r = sql_run(&s->db, &s->statements[BEGIN], "");
 
         if (r >= 0)
-                r = read_number(s, "PRAGMA application_id", &application);
+                r = store_ask(s, FILE_APPLICATION, "", 0, &application);
         if (r >= 0)
-                r = read_number(s, "PRAGMA user_version", &version);
+                r = store_ask(s, FILE_VERSION, "", 0, &version);
         if (r >= 0)
-                r = read_number(s, "SELECT count(*) FROM sqlite_schema", &tables);
+                r = store_ask(s, FILE_TABLES, "", 0, &tables);
         if (r >= 0 && application != APPLICATION_ID && (tables > 0 || must_exist))
                 r = store_refuse(s, CEL_EDECODE,
                                  "bus %s: it is a database of something else: name another file", s->db.file);
@@ -232,8 +233,9 @@ static int check_tables(store *s, const char *file, bool must_exist)
                         s->db.file, (long long)version, SCHEMA_VERSION);
         else if (r >= 0 && tables == 0)
                 r = make_tables(s, file);
+        /* Files of the same version from before there was this index get it, too. It is for each declaration, see free_stuck(). */
         if (r >= 0)
-                r = make_late_index(s);
+                r = sql_script(&s->db, "CREATE INDEX IF NOT EXISTS queues_keeping ON queues(id) WHERE keeps");
         if (r >= 0)
                 r = sql_run(&s->db, &s->statements[COMMIT], "");
         return r;
@@ -421,49 +423,22 @@ int store_join(store *s, void (*on_other)(void *arg, int64_t process), void *arg
 
 int store_draw_number(store *s, int64_t *ret_number)
 {
-        sql_statement *draw = &s->statements[NUMBER_DRAW];
-        int r = sql_query(&s->db, draw, "");
-
-        if (r <= 0)
-                return r;
-        *ret_number = sql_int(draw, 0);
-        return sql_end(draw);
-}
-
-/* The first of what a process has left: a consumer, or a queue. */
-static int bury_one(store *s, int64_t process)
-{
-        sql_statement *consumers = &s->statements[PROCESS_CONSUMERS],
-                      *queues = &s->statements[PROCESS_QUEUES];
-        int r = sql_query(&s->db, consumers, "i", process);
-
-        if (r > 0) {
-                int64_t queue = sql_int(consumers, 0), consumer = sql_int(consumers, 1);
-
-                sql_end(consumers);
-                r = store_leave(s, queue, consumer);
-                return r < 0 ? r : 1;
-        }
-        if (r == 0)
-                r = sql_query(&s->db, queues, "i", process);
-        if (r > 0) {
-                char name[256];
-
-                snprintf(name, sizeof(name), "%s", sql_text(queues, 0));
-                sql_end(queues);
-                r = store_delete(s, name);
-                return r < 0 ? r : 1;
-        }
-        return r;
+        return store_ask(s, NUMBER_DRAW, "", 0, ret_number);
 }
 
 int store_bury(store *s, int64_t process)
 {
-        int r;
+        sql_statement *consumers = &s->statements[PROCESS_CONSUMERS];
+        int r = 0;
 
-        do
-                r = bury_one(s, process);
-        while (r > 0);
+        while (r >= 0 && (r = sql_query(&s->db, consumers, "i", process)) > 0) {
+                int64_t queue = sql_int(consumers, 0), consumer = sql_int(consumers, 1);
+
+                sql_end(consumers);
+                r = store_leave(s, queue, consumer);
+        }
+        while (r >= 0 && (r = store_delete_first(s, PROCESS_QUEUES, process)) > 0)
+                ;
         return r < 0 ? r : store_exec(s, PROCESS_DELETE, "i", process, 0, 0);
 }
 

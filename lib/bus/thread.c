@@ -376,8 +376,10 @@ static bool take_jobs(cel__bus *bus, cel__list *jobs)
         if (bus->handed || bus->closing)
                 bus_take_jobs_locked(bus, jobs);
         bus->left = bus->closing && (cel__list_empty(jobs) || bus->retry_ms);
-        if (bus->left)
-                consume_forget_leases(bus);
+        /* What is loaded is no longer ours to look at: whoever settles it frees it. */
+        for (size_t i = 0; bus->left && i < CEL__TABLE_BUCKETS(bus->leases); i++)
+                cel__list_for_each (node, &bus->leases[i])
+                        cel__list_remove(node);
         bool left = bus->left;
         pthread_mutex_unlock(&bus->mutex);
         return left;

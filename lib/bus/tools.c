@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * <celadon/bus.h>: each call is a job on a thread of its own. */
-#include "base/wall_clock.h"
+#include "bus/inside.h"
 #include "bus/line.h"
 #include "bus/options.h"
 #include "bus/peers.h"
@@ -43,11 +43,6 @@ static void tool_free(void *arg)
         free(t);
 }
 
-static int64_t now_ms(void)
-{
-        return cel__wall_clock_ns() / CEL_NS_PER_MS;
-}
-
 /* A process that has left without saying so; 0: there is none. */
 static int64_t find_dead(tool *t, const peers *p)
 {
@@ -73,7 +68,7 @@ static void bury_dead(tool *t)
         int64_t dead;
 
         while (r >= 0 && (dead = find_dead(t, &p)) != 0) {
-                r = store_bury_now(&t->s, dead, now_ms());
+                r = store_bury_now(&t->s, dead, bus_now_ms());
                 if (r >= 0)
                         peers_tell(&p, t->s.grants, t->s.grants_n);
         }
@@ -165,14 +160,6 @@ static int just_use(cel_ctx *ctx, const char *url, const char *queue, int (*run)
         return 0;
 }
 
-static int find_queue(tool *t, line **ret_line)
-{
-        int r = line_by_name(&t->s, t->queue, ret_line);
-
-        return r == 0 ? store_refuse(&t->s, CEL_ENOTFOUND, "no queue '%s' on bus %s", t->queue, t->s.db.file)
-                      : r;
-}
-
 /* --- Looking ---------------------------------------------------------------------------------- */
 
 static int run_list(tool *t)
@@ -225,7 +212,7 @@ static int run_peek(tool *t)
         size_t capacity = 0;
         line *l;
         packet *p;
-        int r = find_queue(t, &l);
+        int r = line_require(&t->s, t->queue, &l);
 
         if (r > 0)
                 r = sql_query(&t->s.db, &list, "iii", l->queue, (int64_t)t->after, (int64_t)t->n_max);
@@ -275,33 +262,19 @@ void cel_bus_messages_free(cel_bus_message *messages, size_t n)
 
 /* --- Upkeep ----------------------------------------------------------------------------------- */
 
-/* Change the queue, in a transaction. */
-static int change_queue(tool *t, int (*change)(tool *t, const line *l))
-{
-        line *l;
-        int r = store_begin(&t->s, now_ms());
-
-        if (r < 0)
-                return r;
-        r = find_queue(t, &l);
-        if (r > 0)
-                r = change(t, l);
-        return store_end(&t->s, r);
-}
-
-static int drop_messages(tool *t, const line *l)
-{
-        sql_statement purge = {.text = "DELETE FROM messages WHERE queue = ? AND lease IS NULL"};
-        int r = sql_run(&t->s.db, &purge, "i", l->queue);
-
-        sql_finalize(&purge);
-        t->numbers[0] = (uint64_t)r;
-        return r;
-}
-
 static int run_purge(tool *t)
 {
-        return change_queue(t, drop_messages);
+        sql_statement purge = {.text = "DELETE FROM messages WHERE queue = ? AND lease IS NULL"};
+        line *l;
+        int r = store_begin(&t->s, bus_now_ms());
+
+        if (r >= 0)
+                r = line_require(&t->s, t->queue, &l);
+        if (r > 0)
+                r = sql_run(&t->s.db, &purge, "i", l->queue);
+        sql_finalize(&purge);
+        t->numbers[0] = (uint64_t)r;
+        return store_end(&t->s, r);
 }
 
 int cel_bus_purge(cel_ctx *ctx, const char *url, const char *queue, uint64_t *ret_n)
@@ -309,15 +282,14 @@ int cel_bus_purge(cel_ctx *ctx, const char *url, const char *queue, uint64_t *re
         return just_use(ctx, url, queue, run_purge, ret_n, NULL);
 }
 
-static int delete_queue(tool *t, const line *l)
-{
-        (void)l;
-        return store_delete(&t->s, t->queue);
-}
-
 static int run_delete(tool *t)
 {
-        return change_queue(t, delete_queue);
+        line *l;
+        int r = store_begin(&t->s, bus_now_ms());
+
+        if (r >= 0)
+                r = line_require(&t->s, t->queue, &l);
+        return store_end(&t->s, r < 0 ? r : store_delete(&t->s, t->queue));
 }
 
 int cel_bus_delete(cel_ctx *ctx, const char *url, const char *queue)

@@ -95,24 +95,16 @@ int store_route(store *s, const char *exchange, const char *key)
 
 /* --- Declaring -------------------------------------------------------------------------------- */
 
-static int add_queue(store *s, const char *name, const queue_policy *p, bool own)
-{
-        return sql_run(&s->db, &s->statements[QUEUE_ADD], "toiiiiiiiitt", name, own ? s->process : INT64_C(0),
-                       p->auto_delete | (p->durable ? 0 : TRANSIENT), p->expires_ms, p->ttl_ms, p->length_max,
-                       p->priority_max, p->refuses, p->single, p->keeps, p->dead_letter_exchange,
-                       p->dead_letter_key);
-}
-
 /* Nobody consumes it: how long may it stay? */
 static int set_due(store *s, const line *l)
 {
-        sql_statement *count = &s->statements[CONSUMERS_COUNT];
-        int r = l->policy.expires_ms != POLICY_NONE ? sql_query(&s->db, count, "i", l->queue) : 0;
+        int64_t consumers = 0;
+        int r = l->policy.expires_ms != POLICY_NONE ? store_ask(s, CONSUMERS_COUNT, "i", l->queue, &consumers)
+                                                    : 0;
 
         if (r <= 0)
                 return r;
-        int64_t due_ms = sql_int(count, 0) ? 0 : s->now_ms + l->policy.expires_ms;
-        sql_end(count);
+        int64_t due_ms = consumers ? 0 : s->now_ms + l->policy.expires_ms;
         if (due_ms && due_ms < s->due_ms)
                 s->due_ms = due_ms;
         return store_exec(s, QUEUE_SET_DUE, "oi", due_ms, l->queue, 0);
@@ -121,10 +113,8 @@ static int set_due(store *s, const line *l)
 static int declare_queue(store *s, const cel_queue *queue, bool own, line **ret_line)
 {
         queue_policy policy;
-        int r = line_by_name(s, queue->name, ret_line);
+        int r = (queue->passive ? line_require : line_by_name)(s, queue->name, ret_line);
 
-        if (r == 0 && queue->passive)
-                return store_refuse(s, CEL_ENOTFOUND, "no queue '%s' on bus %s", queue->name, s->db.file);
         if (r < 0 || queue->passive || (r > 0 && (queue->as_it_is || queue->awaited)))
                 return r < 0 ? r : set_due(s, *ret_line);
         bool is_there = r > 0;
@@ -132,9 +122,14 @@ static int declare_queue(store *s, const cel_queue *queue, bool own, line **ret_
         if (r < 0)
                 return r == CEL_ENOMEM ? store_refuse(s, r, "out of memory") : r;
         policy.durable |= !s->stands_in; /* in a file everything is, whatever is asked for */
-        r = is_there ? policy_check_same(&(*ret_line)->policy, &policy, queue->name, s->db.why,
-                                         sizeof(s->db.why))
-                     : add_queue(s, queue->name, &policy, own);
+        const queue_policy *p = &policy;
+        if (is_there)
+                r = policy_check_same(&(*ret_line)->policy, p, queue->name, s->db.why, sizeof(s->db.why));
+        else
+                r = sql_run(&s->db, &s->statements[QUEUE_ADD], "toiiiiiiiitt", queue->name,
+                            own ? s->process : INT64_C(0), p->auto_delete | (p->durable ? 0 : TRANSIENT),
+                            p->expires_ms, p->ttl_ms, p->length_max, p->priority_max, p->refuses, p->single,
+                            p->keeps, p->dead_letter_exchange, p->dead_letter_key);
         policy_fini(&policy);
         if (r >= 0 && !is_there)
                 r = line_by_name(s, queue->name, ret_line);
@@ -214,24 +209,16 @@ int store_declare(store *s, const cel_queue *queue, bool own)
 
 int store_inspect(store *s, const char *name, cel_queue_state *ret_state)
 {
-        sql_statement *ready = &s->statements[MESSAGES_READY_COUNT],
-                      *consumers = &s->statements[CONSUMERS_COUNT];
+        int64_t ready = 0, consumers = 0;
         line *l;
-        int r = line_by_name(s, name, &l);
+        int r = line_require(s, name, &l);
 
-        if (r == 0)
-                return store_refuse(s, CEL_ENOTFOUND, "no queue '%s' on bus %s", name, s->db.file);
         if (r > 0)
-                r = sql_query(&s->db, ready, "i", l->queue);
-        if (r > 0) {
-                ret_state->messages = (uint32_t)sql_int(ready, 0);
-                sql_end(ready);
-                r = sql_query(&s->db, consumers, "i", l->queue);
-        }
-        if (r > 0) {
-                ret_state->consumers = (uint32_t)sql_int(consumers, 0);
-                sql_end(consumers);
-        }
+                r = store_ask(s, MESSAGES_READY_COUNT, "i", l->queue, &ready);
+        if (r > 0)
+                r = store_ask(s, CONSUMERS_COUNT, "i", l->queue, &consumers);
+        if (r > 0)
+                *ret_state = (cel_queue_state){.messages = (uint32_t)ready, .consumers = (uint32_t)consumers};
         return r;
 }
 
@@ -272,15 +259,27 @@ int store_delete(store *s, const char *name)
         return r < 0 ? r : 0;
 }
 
+int store_delete_first(store *s, statement_name name, int64_t a)
+{
+        sql_statement *found = &s->statements[name];
+        char queue[NAME_BYTES_MAX + 1];
+        int r = sql_query(&s->db, found, "i", a);
+
+        if (r <= 0)
+                return r;
+        snprintf(queue, sizeof(queue), "%s", sql_text(found, 0));
+        sql_end(found);
+        r = store_delete(s, queue);
+        return r < 0 ? r : 1;
+}
+
 /* --- Consumers -------------------------------------------------------------------------------- */
 
 int store_consume(store *s, const char *name, int64_t consumer, int64_t room, int64_t *ret_queue)
 {
         line *l;
-        int r = line_by_name(s, name, &l);
+        int r = line_require(s, name, &l);
 
-        if (r == 0)
-                return store_refuse(s, CEL_ENOTFOUND, "no queue '%s' on bus %s", name, s->db.file);
         if (r > 0)
                 r = sql_run(&s->db, &s->statements[CONSUMER_ADD], "iiii", l->queue, consumer, s->process,
                             room);
@@ -308,7 +307,7 @@ int store_stop(store *s, int64_t queue, int64_t consumer)
 
 int store_leave(store *s, int64_t queue, int64_t consumer)
 {
-        sql_statement *count = &s->statements[CONSUMERS_COUNT];
+        int64_t consumers = 0;
         line *l;
         int r = message_delete_acked(s);
 
@@ -325,13 +324,9 @@ int store_leave(store *s, int64_t queue, int64_t consumer)
         r = set_due(s, l);
         if (r < 0 || !l->policy.auto_delete)
                 return r < 0 ? r : 0;
-        r = sql_query(&s->db, count, "i", queue);
-        if (r < 0)
-                return r;
-        bool last = sql_int(count, 0) == 0;
-        sql_end(count);
-        if (!last)
-                return 0;
+        r = store_ask(s, CONSUMERS_COUNT, "i", queue, &consumers);
+        if (r < 0 || consumers > 0)
+                return r < 0 ? r : 0;
         char name[256];
         snprintf(name, sizeof(name), "%s", l->name);
         return store_delete(s, name);
