@@ -110,7 +110,7 @@ void rabbit_unref(rabbit *r)
         queue_manager_fini(&r->names);
         rabbit_unbind(r, &r->own_bindings, NULL);
         cel_event_free(r->unbound);
-        rabbit_apart_free(r->apart);
+        rabbit_pool_free(r->pool);
         free(r);
 }
 
@@ -130,16 +130,6 @@ static void rabbit_free(void *bus)
         rabbit_unref(r);
 }
 
-/* Tell, once, of options that change nothing. */
-static void tell_unused(const cel__url *url)
-{
-        const char *name, *why;
-        size_t at = 0;
-
-        while ((name = rabbit_options_unused(url, &at, &why)))
-                cel_info(NULL, "TRANSPORT-OPTION-UNUSED", "option %s changes nothing here: %s", name, why);
-}
-
 static int read_options(cel_ctx *ctx, rabbit *bus)
 {
         char why[512];
@@ -151,7 +141,10 @@ static int read_options(cel_ctx *ctx, rabbit *bus)
         if (r < 0)
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
         queue_manager_init(&bus->names, bus->options.hostname, bus->options.processname);
-        tell_unused(bus->url);
+        const char *unused, *reason;
+        for (size_t at = 0; (unused = rabbit_options_unused(bus->url, &at, &reason));)
+                cel_info(NULL, "TRANSPORT-OPTION-UNUSED", "option %s changes nothing here: %s", unused,
+                         reason);
         return 0;
 }
 
@@ -204,24 +197,19 @@ static bool rabbit_is_settling(void *bus, int64_t ms)
         return cel__amqp_is_settling(((rabbit *)bus)->publishing, ms);
 }
 
-static void add_consuming(cel_transport_stats *stats, cel__amqp *amqp)
-{
-        cel_transport_stats consuming = cel__amqp_get_stats(amqp);
-
-        stats->connected &= consuming.connected;
-        stats->reconnects += consuming.reconnects;
-}
-
 static cel_transport_stats rabbit_get_stats(void *bus)
 {
         const rabbit *rb = bus;
         cel_transport_stats stats = cel__amqp_get_stats(rb->publishing);
 
         stats.publishes = stats.connected;
-        if (rb->consuming)
-                add_consuming(&stats, rb->consuming);
-        for (unsigned i = 0; i < rb->siblings_n; i++)
-                add_consuming(&stats, rb->siblings[i]);
+        for (unsigned i = 0; rb->consuming && i <= rb->siblings_n; i++) {
+                cel_transport_stats consuming =
+                        cel__amqp_get_stats(i == 0 ? rb->consuming : rb->siblings[i - 1]);
+
+                stats.connected &= consuming.connected;
+                stats.reconnects += consuming.reconnects;
+        }
         return stats;
 }
 
@@ -344,8 +332,8 @@ static int rabbit_publish(cel_ctx *ctx, void *bus, const cel_message *message, u
         /* A caller waits for the reply, and a server that replies for nothing: neither needs the confirmation at once. */
         flags = mandatory | (call ? CEL__AMQP_PUBLISH_CALL : 0) |
                 (reply || call ? CEL__AMQP_CONFIRM_LATER : 0);
-        return rb->apart && ctx->loop == rb->loop ? rabbit_publish_apart(ctx, rb, message, flags)
-                                                  : cel__amqp_publish(ctx, rb->publishes, message, flags);
+        return rb->pool && ctx->loop == rb->loop ? rabbit_publish_apart(ctx, rb, message, flags)
+                                                 : cel__amqp_publish(ctx, rb->publishes, message, flags);
 }
 
 /* --- Names ------------------------------------------------------------------------------------ */
@@ -393,12 +381,6 @@ static void rabbit_unsubscribe(void *arg)
         free(s);
 }
 
-/* How many deliveries may be unsettled: what the URL says comes first. */
-static uint16_t prefetch_of(const rabbit *bus, const cel__subscription_options *options)
-{
-        return (uint16_t)(bus->settings.prefetch ? bus->settings.prefetch : options->prefetch);
-}
-
 static void on_queue_declared(void *arg, const char *queue, bool survived)
 {
         subscription *s = arg;
@@ -414,15 +396,58 @@ static void on_queue_lost(void *arg, const char *queue)
                 s->on_lost(s->arg, queue);
 }
 
+static int add_sibling(cel_ctx *ctx, rabbit *bus)
+{
+        cel__amqp *sibling;
+
+        if (bus->siblings_n == RABBIT_SIBLINGS_MAX)
+                return cel_fail(ctx, CEL_EFULL,
+                                "%d connections have all the channels that the broker allows them",
+                                RABBIT_SIBLINGS_MAX + 1);
+        int r = rabbit_connect(ctx, bus, "consume", NULL, &sibling);
+        if (r < 0)
+                return r;
+        cel__amqp_set_refuses_transient(sibling, bus->refuses_transient);
+        bus->siblings[bus->siblings_n++] = sibling;
+        return 0;
+}
+
+/* Find a connection that has room for the channel of one more queue: administrators let a connection have only some channels. If there
+ * is none, another one is opened, and stays for the queues that come later. While one is awaited, others may take its room, so that is
+ * looked at afterwards.
+ * Owns: *ret_amqp is a reference of yours. */
+static int find_room(cel_ctx *ctx, rabbit *bus, bool outlasts_stop, cel__amqp **ret_amqp)
+{
+        for (unsigned i = 0;; i++) {
+                int r = bus->closed                ? cel_fail(ctx, CEL_ECLOSED, "the transport is closed")
+                        : i == bus->siblings_n + 1 ? add_sibling(ctx, bus)
+                                                   : 0;
+
+                if (r < 0)
+                        return r;
+                cel__amqp *amqp = cel__amqp_ref(i == 0 ? bus->consuming : bus->siblings[i - 1]);
+                r = cel__amqp_await_up_to_consume(ctx, amqp, outlasts_stop);
+                if (r >= 0 && cel__amqp_has_room(amqp)) {
+                        *ret_amqp = amqp;
+                        return 0;
+                }
+                cel__amqp_unref(amqp);
+                if (r < 0)
+                        return r;
+        }
+}
+
 static int open_channel(cel_ctx *ctx, subscription *s, const cel__subscription_options *options)
 {
+        unsigned prefetch = s->bus->settings.prefetch ? s->bus->settings.prefetch
+                                                      : options->prefetch; /* the URL comes first */
         subscribed_channel opened;
-        int r = rabbit_find_room(ctx, s->bus, options->outlasts_stop, &opened.amqp);
+        int r = find_room(ctx, s->bus, options->outlasts_stop, &opened.amqp);
 
         if (r < 0)
                 return r;
         r = cel__amqp_channel_open(ctx, opened.amqp,
-                                   &(cel__amqp_channel_options){.prefetch = prefetch_of(s->bus, options),
+                                   &(cel__amqp_channel_options){.prefetch = (uint16_t)prefetch,
                                                                 .acks_may_wait = options->acks_may_wait,
                                                                 .durable_optional = true,
                                                                 .on_delivery = on_delivery,

@@ -3,8 +3,7 @@
  * The inside of the driver for RabbitMQ:
  *
  *     rabbit.c        opens, declares, publishes, consumes
- *     rabbit_apart.c  keeps a message that the broker may refuse apart from others
- *     rabbit_room.c   opens further connections where a broker allows few channels on one
+ *     rabbit_pool.c   a pool of channels, which keeps a message that the broker may refuse apart from others
  *     rabbit_look.c   finds out what others have declared, and what the broker refuses
  *     rabbit_bind.c   binds queues to the exchanges of others, as soon as those are there */
 #ifndef CEL_DRIVER_RABBIT_H
@@ -23,7 +22,7 @@
 enum { RABBIT_SIBLINGS_MAX = 255 };
 
 typedef struct rabbit_binding rabbit_binding;
-typedef struct rabbit_apart rabbit_apart;
+typedef struct rabbit_pool rabbit_pool;
 
 typedef struct rabbit {
         unsigned refs;      /* the transport's and each subscription's; on the loop only */
@@ -35,7 +34,7 @@ typedef struct rabbit {
         cel__amqp *siblings[RABBIT_SIBLINGS_MAX]; /* owned; they consume what `consuming` has no room for */
         unsigned siblings_n;
         cel__amqp_channel *publishes; /* borrowed, of `publishing` */
-        rabbit_apart *apart;          /* owned; NULL: no message is kept apart */
+        rabbit_pool *pool;            /* owned; NULL: no message is kept apart */
         /* Borrowed, of `consuming`: the broker may stop reading from the other one. */
         cel__amqp_channel *declares;
         /* Borrowed, of `publishing`; NULL until an exchange is declared while there is no other connection. */
@@ -71,19 +70,12 @@ void rabbit_unref(rabbit *bus);
 int rabbit_connect(cel_ctx *ctx, rabbit *bus, const char *purpose, const cel__amqp *beside,
                    cel__amqp **ret_amqp);
 
-/* --- rabbit_apart.c --------------------------------------------------------------------------- */
+/* --- rabbit_pool.c ---------------------------------------------------------------------------- */
 int rabbit_isolate(void *bus); /* as cel_transport_isolate() */
-rabbit_apart *rabbit_apart_free(rabbit_apart *apart);
+rabbit_pool *rabbit_pool_free(rabbit_pool *pool);
 
 /* As cel__amqp_publish(), after rabbit_isolate(). On the loop. */
 int rabbit_publish_apart(cel_ctx *ctx, rabbit *bus, const cel_message *message, unsigned flags);
-
-/* --- rabbit_room.c ---------------------------------------------------------------------------- */
-
-/* A connection that has room for the channel of one more queue; if there is none, another one is opened.
- * Owns:   *ret_amqp is a reference of yours.
- * Waits, Errors: as cel__amqp_await_up_to_consume(); CEL_EFULL. */
-int rabbit_find_room(cel_ctx *ctx, rabbit *bus, bool outlasts_stop, cel__amqp **ret_amqp);
 
 /* --- rabbit_look.c ---------------------------------------------------------------------------- */
 /* As cel_transport_inspect_exchange(). */
