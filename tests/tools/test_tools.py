@@ -385,6 +385,7 @@ def guide(tree):
     tree.write('bridge/verdict/verdicts.def', VERDICTS)
     tree.write('docs/PROGRAMMING.md', GUIDE)
     tree.write('docs/RUNTIME.md', '')
+    tree.write('docs/LEAVING-EVENTLET.md', '')
     tree.write('include/celadon/run.h', 'int cel_run(void);\n')
     tree.write('examples/programming/01_one.c', '#include <x.h>\n\nint main(void)\n{\n        return cel_run();\n}\n')
     tree.write('examples/programming/01_one.out', '1\n')
@@ -408,6 +409,7 @@ def test_docs_accepts_excerpts_and_output_as_they_are(guide):
     ('docs/PROGRAMMING.md', GUIDE.replace('cel_run', 'cel_walk'), 'PROGRAMMING.md:3: no header knows cel_walk'),
     ('docs/PROGRAMMING.md', GUIDE + '```sh\n\ncel_walk\n```\n', 'PROGRAMMING.md:19: no header knows cel_walk'),
     ('docs/PROGRAMMING.md', GUIDE_START, '01_one.c: neither docs/PROGRAMMING.md nor docs/RUNTIME.md shows it'),
+    ('docs/LEAVING-EVENTLET.md', '`cel_walk()`\n', 'LEAVING-EVENTLET.md:1: no header knows cel_walk'),
     ('examples/programming/02_two.c', '', '02_two.c: there is no 02_two.out'),
     ('examples/programming/meson.build', "['01']", '01_one.c: examples/programming/meson.build does not build'),
     ('docs/OSLO.md', OSLO.replace('cel_run', 'cel_walk'), 'OSLO.md:1: no header knows cel_walk'),
