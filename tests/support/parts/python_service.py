@@ -5,9 +5,10 @@ import functools
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
-from . import process
+from . import process, releases
 from .bridge import program
 from .waiting import Feed
 
@@ -23,6 +24,25 @@ def driver_environment():
     sanitizers = re.findall(r'=> (\S*/lib[at]san\.so\S*)', needed)
     more = {'LD_PRELOAD': ' '.join(sanitizers), 'PYTHONMALLOC': 'malloc', 'ASAN_OPTIONS': 'detect_leaks=0'} if sanitizers else {}
     return {**os.environ, 'PYTHONPATH': str(build / 'python'), **more}
+
+
+def driver_libraries():
+    """{name: path} of the libraries that the driver needs."""
+    core = pathlib.Path(program()).parent / 'python/celadon/_core.abi3.so'
+    return dict(re.findall(r'(\S+) => (/\S+)', subprocess.run(['ldd', core], stdout=subprocess.PIPE, text=True, check=True).stdout))
+
+
+@functools.cache
+def python_of(release):
+    """PYTHON of another Debian, with its oslo.messaging. It is lent the libraries that the driver needs and that it lacks."""
+    if not releases.prepare(release):
+        return PYTHON
+    lent = process.make_folder()
+    missing = subprocess.check_output([releases.OTHER_DEBIAN, release, 'sh', '-c', 'for path; do test -e "$path" || echo "$path"; done', 'sh',
+                                       *driver_libraries().values()], text=True)
+    for path in missing.splitlines():
+        shutil.copy(path, lent)
+    return [releases.OTHER_DEBIAN, release, 'env', f'LD_LIBRARY_PATH={lent}', *PYTHON]
 
 
 class PythonService:
