@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Two services as a cloud has them, in plain oslo.messaging: computes report to a conductor each second. `make demo-deaf` runs them.
+"""Services as a cloud has them, in plain oslo.messaging. `make demo-deaf` runs them.
 
-    compute-service.py URL             a conductor, which says whom it has heard
-    compute-service.py URL compute-1   a compute, which says whether it was answered"""
+    compute-service.py URL             a conductor, which says whom it has heard; SIGHUP reloads it, SIGTERM stops it
+    compute-service.py URL compute-1   a compute that reports to it each second, and says whether it was answered
+    compute-service.py URL 100         100 callers that keep it busy, and say "asked N" and "answered N" of each call"""
+import itertools
 import logging
+import os
+import signal
 import sys
 import threading
 import time
@@ -13,10 +17,13 @@ import oslo_messaging
 from oslo_config import cfg
 
 TIMEOUT_S = 5  # nova waits for 60 by default
+PATIENT_S = 3600  # of the callers: a call that is only late is not to count as lost
+WORK_S = 0.05
+SIGNALS = signal.SIGHUP, signal.SIGTERM
 
 
 def say(text: str) -> None:
-    print(text, flush=True)
+    os.write(1, f'{text}\n'.encode())  # in one piece, whichever thread says something else
 
 
 class Conductor:
@@ -24,13 +31,23 @@ class Conductor:
         say(f'heard {name}')
         return 'noted'
 
+    def work(self, ctxt: dict[str, Any]) -> None:
+        time.sleep(WORK_S)
+
 
 def serve(transport: oslo_messaging.Transport) -> None:
+    """Reload and stop as gently as oslo.messaging can: stop(), then wait() for as long as that takes."""
     target = oslo_messaging.Target(topic='conductor', server='conductor-1')
-    server = oslo_messaging.get_rpc_server(transport, target, [Conductor()], executor='threading')
-    server.start()
-    say('ready')
-    threading.Event().wait()
+    signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # before there are other threads, so that only sigwait() gets them
+    ended = False
+    while not ended:
+        server = oslo_messaging.get_rpc_server(transport, target, [Conductor()], executor='threading')
+        server.start()
+        say('ready')
+        ended = signal.sigwait(SIGNALS) == signal.SIGTERM
+        server.stop()
+        server.wait()
+    say('stopped')
 
 
 def report(transport: oslo_messaging.Transport, name: str) -> None:
@@ -44,14 +61,31 @@ def report(transport: oslo_messaging.Transport, name: str) -> None:
         time.sleep(1)
 
 
+def keep_busy(transport: oslo_messaging.Transport, callers: int) -> None:
+    client = oslo_messaging.get_rpc_client(transport, oslo_messaging.Target(topic='conductor'), timeout=PATIENT_S)
+    numbers = itertools.count()
+
+    def call_on() -> None:
+        for number in numbers:
+            say(f'asked {number}')
+            client.call({}, 'work')
+            say(f'answered {number}')
+
+    for _ in range(callers):
+        threading.Thread(target=call_on).start()
+    threading.Event().wait()
+
+
 def main() -> None:
     logging.basicConfig(stream=sys.stdout, level=logging.WARNING, format='%(levelname)s %(message)s')
     cfg.CONF([], default_config_files=[])
     transport = oslo_messaging.get_rpc_transport(cfg.CONF, sys.argv[1])
-    if len(sys.argv) > 2:
-        report(transport, sys.argv[2])
-    else:
+    if len(sys.argv) == 2:
         serve(transport)
+    elif sys.argv[2].isdigit():
+        keep_busy(transport, int(sys.argv[2]))
+    else:
+        report(transport, sys.argv[2])
 
 
 main()

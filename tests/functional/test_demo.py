@@ -30,9 +30,11 @@ def test_the_demo_delivers_survives_an_outage_and_replays_and_leaves_nothing(tra
 
 
 @pytest.mark.long
-def test_a_service_on_our_driver_gets_over_what_leaves_another_one_deaf():
+def test_a_service_on_our_driver_loses_no_call_and_gets_over_what_leaves_another_one_deaf():
+    """How many calls upstream's driver loses is chance."""
     done = subprocess.run([TOOLS / 'fresh', 'build,deaf', TOOLS / 'demo-deaf'], capture_output=True, text=True,
-                          timeout=10 * PATIENCE_S, check=False)
+                          timeout=20 * PATIENCE_S, check=False)
     assert (done.returncode, done.stderr) == (0, ''), done.stdout
+    assert re.findall(r'^  stock: +\d+ calls lost\n  celadon: +(\d+) calls lost$', done.stdout, re.MULTILINE) == ['0', '0']
     assert re.findall(r'^ +\d+ s +(\w+): (WARNING TRANSPORT-QUEUE-LOST|answered again|still no answer)', done.stdout, re.MULTILINE) == [
         ('celadon', 'WARNING TRANSPORT-QUEUE-LOST'), ('celadon', 'answered again'), ('stock', 'still no answer'), ('stock', 'answered again')]
