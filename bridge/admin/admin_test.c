@@ -457,7 +457,7 @@ TEST(an_event_is_found_in_hand_with_what_it_waits_for_and_afterwards)
 {
         const cel_message message = {.body = "{\"order\": 17}", .body_bytes = 13};
         bridge_attempts attempts = {.n = 2, .key = "a/b c", .error = "answered 503", .status = 503};
-        bridge_wait wait = {.not_before = CEL_TIME_NEVER};
+        bridge_wait wait = {.not_before = CEL_TIME_NEVER, .attempts = &attempts};
         bridge_in_hand event;
         world w;
 

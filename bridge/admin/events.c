@@ -86,7 +86,7 @@ static void look_at_fetched(const cel_message *message, void *arg)
                 return;
         json_t *event = add(s, "fetched", s->route ? s->route->config->name : NULL);
         if (s->route)
-                tell_delay(s, event, &(bridge_wait){0});
+                tell_delay(s, event, &(bridge_wait){.attempts = &(bridge_attempts){0}});
 }
 
 static void find_fetched(search *s, const bridge_source *source, const bridge_route *route)
