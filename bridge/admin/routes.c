@@ -205,7 +205,7 @@ json_t *bridge_route_json(const bridge_watch *watch, bridge_any_route any, cel_t
         const bridge_route *route = route_of(any);
         json_t *json = json_pack("{s:s, s:o, s:b, s:b, s:b, s:o}", "name", bridge_any_route_name(any), "url",
                                  url_json(watch, any), "consumes", consumes(any), "paused", is_paused(any),
-                                 "failing", route->failing, "breaker", breaker_json(route, now));
+                                 "failing", route->failures > 0, "breaker", breaker_json(route, now));
 
         for (size_t i = 0; json && i < NUMBERS; i++)
                 json_object_set_new(json, all.of[i].name, json_integer((json_int_t)all.of[i].n));
@@ -302,7 +302,7 @@ static double attention(bridge_any_route any, bridge_route_state state)
         const bridge_route *route = route_of(any);
         unsigned level = route->meter.dead_letters_failing ? 6
                          : urgent[state] > 0               ? urgent[state]
-                                                           : route->failing;
+                                                           : route->failures > 0;
 
         return level * 100 + (double)cel__count_digits(get_numbers(any).of[0].n);
 }

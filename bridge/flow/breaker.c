@@ -40,18 +40,7 @@ void bridge_breaker_init(bridge_breaker *breaker, int64_t open_ms, int64_t cap_m
 
 /* --- Time passes ------------------------------------------------------------------------------ */
 
-static void grow(bridge_breaker *breaker, int64_t second)
-{
-        if (breaker->growth >= 1 ||
-            (breaker->is_wanted && second > breaker->cut.ns / CEL_NS_PER_S + STEADY_S)) {
-                breaker->rate *= 1 + breaker->growth;
-                breaker->growth = breaker->growth < 0.5 ? 2 * breaker->growth : 1;
-        }
-        if (breaker->rate > RATE_MAX)
-                breaker->rate = 0;
-        breaker->is_wanted = false;
-}
-
+/* Count the seconds that have passed. In each of them a rate that is too low grows. */
 static void tick(bridge_breaker *breaker, cel_time now)
 {
         int64_t second = now.ns / CEL_NS_PER_S;
@@ -61,8 +50,16 @@ static void tick(bridge_breaker *breaker, cel_time now)
         while (breaker->second < second) {
                 breaker->second++;
                 breaker->taken[breaker->second % BRIDGE_BREAKER_MEMORY_S] = 0;
-                if (breaker->rate > 0)
-                        grow(breaker, breaker->second);
+                if (breaker->rate == 0)
+                        continue;
+                if (breaker->growth >= 1 ||
+                    (breaker->is_wanted && breaker->second > breaker->cut.ns / CEL_NS_PER_S + STEADY_S)) {
+                        breaker->rate *= 1 + breaker->growth;
+                        breaker->growth = breaker->growth < 0.5 ? 2 * breaker->growth : 1;
+                }
+                if (breaker->rate > RATE_MAX)
+                        breaker->rate = 0;
+                breaker->is_wanted = false;
         }
 }
 
@@ -202,19 +199,12 @@ static void end_trouble(bridge_breaker *breaker, cel_time went, cel_time now)
         breaker->heard = now;
 }
 
-void bridge_breaker_answer(bridge_breaker *breaker, cel_time went, cel_time now)
-{
-        tick(breaker, now);
-        end_trouble(breaker, went, now);
-}
-
-void bridge_breaker_succeed(bridge_breaker *breaker, const bridge_attempts *attempts, cel_time went,
-                            cel_time now)
+static void hear_success(bridge_breaker *breaker, const bridge_attempts *attempts, cel_time went,
+                         cel_time now)
 {
         bool was_refused = attempts->refused.ns > 0;
         cel_time back = breaker->back;
 
-        tick(breaker, now);
         breaker->taken[breaker->second % BRIDGE_BREAKER_MEMORY_S]++;
         if (was_refused)
                 breaker->cured += (1 - breaker->cured) / memory;
@@ -227,15 +217,15 @@ void bridge_breaker_succeed(bridge_breaker *breaker, const bridge_attempts *atte
         breaker->is_barred = false;
 }
 
-bridge_blame bridge_breaker_refuse(bridge_breaker *breaker, bridge_attempts *attempts, cel_time went,
-                                   cel_time now, int64_t asked_ms, bool is_shared)
+/* `is_shared`: the refusal was told of another event of the request. */
+static bridge_blame hear_refusal(bridge_breaker *breaker, bridge_attempts *attempts, cel_time went,
+                                 cel_time now, int64_t asked_ms, bool is_shared)
 {
         bridge_blame blame = {.is_first = attempts->refused.ns == 0,
                               .is_passed = has_passed(breaker, attempts)};
         bool is_new = blame.is_first || (attempts->refused_last.ns <= breaker->heard.ns &&
                                          (!blame.is_passed || bridge_breaker_cures(breaker)));
 
-        tick(breaker, now);
         if (went.ns >= breaker->succeeded.ns && is_new && !is_shared) {
                 begin_trouble(breaker, went);
                 if (++breaker->refused == AWAY)
@@ -258,12 +248,8 @@ bridge_blame bridge_breaker_refuse(bridge_breaker *breaker, bridge_attempts *att
         return blame;
 }
 
-void bridge_breaker_bar(bridge_breaker *breaker, cel_time now)
-{
-        breaker->is_barred |= breaker->heard.ns == 0 || now.ns - breaker->heard.ns >= QUIET_S * CEL_NS_PER_S;
-}
-
-void bridge_breaker_stop(bridge_breaker *breaker, cel_time went, cel_time now, bool for_good)
+/* The fault is the route's, and no event's. */
+static void hear_route_fault(bridge_breaker *breaker, cel_time went, cel_time now, bool for_good)
 {
         if (for_good)
                 breaker->rests = CEL_TIME_NEVER;
@@ -275,7 +261,8 @@ void bridge_breaker_stop(bridge_breaker *breaker, cel_time went, cel_time now, b
         breaker->asked = now;
 }
 
-void bridge_breaker_miss(bridge_breaker *breaker, cel_time went, cel_time now, unsigned missed)
+/* So many requests in a row have not reached the API. */
+static void hear_miss(bridge_breaker *breaker, cel_time went, cel_time now, unsigned missed)
 {
         if (went.ns < breaker->succeeded.ns)
                 return;
@@ -285,9 +272,37 @@ void bridge_breaker_miss(bridge_breaker *breaker, cel_time went, cel_time now, u
         breaker->missed = breaker->missed > missed ? breaker->missed : missed;
 }
 
-void bridge_breaker_reach(bridge_breaker *breaker)
+bridge_blame bridge_breaker_hear(bridge_breaker *breaker, bridge_attempts *attempts,
+                                 const bridge_outcome *outcome, int64_t asked_ms, cel_time went, cel_time now)
 {
-        breaker->missed = 0;
+        const bridge_verdict *verdict = &outcome->verdict;
+        bridge_class class = verdict->class;
+
+        tick(breaker, now);
+        if (class == BRIDGE_AUTH &&
+            (breaker->heard.ns == 0 || now.ns - breaker->heard.ns >= QUIET_S * CEL_NS_PER_S))
+                breaker->is_barred = true; /* on a quiet route ten events do not come soon */
+        if (class == BRIDGE_OK)
+                hear_success(breaker, attempts, went, now);
+        else if (verdict->no_connection)
+                hear_miss(breaker, went, now, breaker->missed + 1);
+        else if (class == BRIDGE_ROUTE || (class == BRIDGE_AUTH && verdict->attempts_max == 0))
+                hear_route_fault(breaker, went, now, verdict->for_good);
+        else if (class == BRIDGE_REJECT && outcome->status > 0)
+                end_trouble(breaker, went,
+                            now); /* the event is to blame whatever others do, and the API works */
+        else if (class != BRIDGE_FREE && (class != BRIDGE_REJECT || verdict->ambiguous) && !outcome->trial)
+                return hear_refusal(breaker, attempts, went, now, class == BRIDGE_THROTTLE ? asked_ms : 0,
+                                    outcome->shared);
+        return (bridge_blame){.is_away = verdict->no_connection && bridge_breaker_is_away(breaker)};
+}
+
+void bridge_breaker_hear_others(bridge_breaker *breaker, bool is_reached, cel_time now)
+{
+        if (is_reached)
+                breaker->missed = 0;
+        else
+                hear_miss(breaker, now, now, BRIDGE_UNREACHABLE_MAX);
 }
 
 void bridge_breaker_probe(bridge_breaker *breaker)

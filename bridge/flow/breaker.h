@@ -94,35 +94,20 @@ bool bridge_breaker_doubts(const bridge_breaker *breaker, const bridge_attempts 
 /* When may an event with these attempts go? At `now` or before: it may. */
 cel_time bridge_breaker_due(const bridge_breaker *breaker, const bridge_attempts *attempts, cel_time now);
 
-/* It goes. Its request is told of by one of the functions below once it has ended. */
+/* It goes. bridge_breaker_hear() is told when its request has ended. */
 void bridge_breaker_go(bridge_breaker *breaker, const bridge_attempts *attempts, cel_time now);
 
 /* An event must wait for its turn by the rate. */
 void bridge_breaker_want(bridge_breaker *breaker, cel_time now);
 
-/* A request that began at `went` was taken. */
-void bridge_breaker_succeed(bridge_breaker *breaker, const bridge_attempts *attempts, cel_time went,
-                            cel_time now);
+/* A request that began at `went` has ended. `asked_ms`: the API wants nothing for so long, 0: it has not said so. A refusal is noted in
+ * `attempts`, too. */
+bridge_blame bridge_breaker_hear(bridge_breaker *breaker, bridge_attempts *attempts,
+                                 const bridge_outcome *outcome, int64_t asked_ms, cel_time went,
+                                 cel_time now);
 
-/* It was answered, and its event is to blame, whatever others do: the API works. */
-void bridge_breaker_answer(bridge_breaker *breaker, cel_time went, cel_time now);
-
-/* It was refused. `asked_ms`: the API wants nothing for so long, 0: it has not said so. `is_shared`: that was told of another event of the
- * request. Notes the refusal in `attempts`, too. */
-bridge_blame bridge_breaker_refuse(bridge_breaker *breaker, bridge_attempts *attempts, cel_time went,
-                                   cel_time now, int64_t asked_ms, bool is_shared);
-
-/* It was answered 401. That shows on a route that has little to do, where ten events do not come soon. */
-void bridge_breaker_bar(bridge_breaker *breaker, cel_time now);
-
-/* The fault is the route's, and no event's. */
-void bridge_breaker_stop(bridge_breaker *breaker, cel_time went, cel_time now, bool for_good);
-
-/* A request has not reached the API; or another route has found out that none does. */
-void bridge_breaker_miss(bridge_breaker *breaker, cel_time went, cel_time now, unsigned missed);
-
-/* Another route has reached the API. */
-void bridge_breaker_reach(bridge_breaker *breaker);
+/* Other routes have found out that the API cannot be reached, or that it can again. */
+void bridge_breaker_hear_others(bridge_breaker *breaker, bool is_reached, cel_time now);
 
 /* Somebody wants to know whether the API is back: the next question goes now. */
 void bridge_breaker_probe(bridge_breaker *breaker);

@@ -25,18 +25,31 @@ static void pass_ms(world *w, int64_t ms)
         bridge_breaker_update(&w->b, w->now);
 }
 
+static const bridge_outcome accepted = {.status = 200, .verdict = {.class = BRIDGE_OK}},
+                            failed = {.status = 500, .verdict = {.class = BRIDGE_RETRY}},
+                            throttled = {.status = 429, .verdict = {.class = BRIDGE_THROTTLE}},
+                            unauthorized = {.status = 401,
+                                            .verdict = {.class = BRIDGE_AUTH,
+                                                        .attempts_max = BRIDGE_DOUBTFUL}},
+                            missed = {.verdict = {.class = BRIDGE_RETRY, .no_connection = true}};
+
 /* Requests that end at once. */
+static bridge_blame hear(world *w, unsigned event, bridge_outcome outcome, int64_t asked_ms)
+{
+        return bridge_breaker_hear(&w->b, &w->events[event], &outcome, asked_ms, w->now, w->now);
+}
+
 static void take(world *w, unsigned event)
 {
         bridge_breaker_go(&w->b, &w->events[event], w->now);
-        bridge_breaker_succeed(&w->b, &w->events[event], w->now, w->now);
+        hear(w, event, accepted, 0);
         bridge_breaker_update(&w->b, w->now);
 }
 
 static bridge_blame refuse(world *w, unsigned event)
 {
         bridge_breaker_go(&w->b, &w->events[event], w->now);
-        bridge_blame blame = bridge_breaker_refuse(&w->b, &w->events[event], w->now, w->now, 0, false);
+        bridge_blame blame = hear(w, event, failed, 0);
 
         bridge_breaker_update(&w->b, w->now);
         return blame;
@@ -84,7 +97,7 @@ TEST(a_success_that_began_before_a_refusal_blames_nobody)
         pass_ms(&w, 100);
         refuse(&w, 0);
         pass_ms(&w, 100);
-        bridge_breaker_succeed(&w.b, &w.events[1], went, w.now);
+        bridge_breaker_hear(&w.b, &w.events[1], &accepted, 0, went, w.now);
         pass_ms(&w, 100);
         CHECK(!refuse(&w, 0).is_passed);
 }
@@ -154,7 +167,7 @@ TEST(what_the_api_asks_for_is_heeded)
 {
         world w = world_new();
 
-        bridge_breaker_refuse(&w.b, &w.events[0], w.now, w.now, 90000, false);
+        hear(&w, 0, throttled, 90000);
         pass_ms(&w, 0);
         CHECK_STATE(w, OPEN);
         CHECK_INT(due_ms(&w, 1), 90000);
@@ -168,7 +181,7 @@ TEST(a_fault_of_the_route_stops_it_at_once_and_one_for_good_until_somebody_probe
         for (unsigned for_good = 0; for_good < 2; for_good++) {
                 world w = world_new();
 
-                bridge_breaker_stop(&w.b, w.now, w.now, for_good);
+                hear(&w, 0, (bridge_outcome){.verdict = {.class = BRIDGE_ROUTE, .for_good = for_good}}, 0);
                 pass_ms(&w, 0);
                 CHECK_STATE(w, OPEN);
                 CHECK_INT(bridge_breaker_until(&w.b).ns == CEL_TIME_NEVER.ns, for_good);
@@ -187,12 +200,12 @@ TEST(an_api_that_is_not_reached_is_asked_again_until_another_route_reaches_it)
 
         for (unsigned i = 1; i <= BRIDGE_UNREACHABLE_MAX; i++) {
                 CHECK_STATE(w, CLOSED);
-                bridge_breaker_miss(&w.b, w.now, w.now, i);
+                hear(&w, 0, missed, 0);
                 pass_ms(&w, 0);
         }
         CHECK_STATE(w, OPEN);
         CHECK_INT(due_ms(&w, 0), 5000);
-        bridge_breaker_reach(&w.b);
+        bridge_breaker_hear_others(&w.b, true, w.now);
         pass_ms(&w, 0);
         CHECK_STATE(w, CLOSED);
 }
@@ -202,7 +215,7 @@ TEST(a_401_shows_on_a_quiet_route_only_and_stops_nothing)
         world w = world_new();
 
         for (unsigned i = 0; i < 3; i++) {
-                bridge_breaker_bar(&w.b, w.now);
+                hear(&w, 10 + i, unauthorized, 0);
                 pass_ms(&w, 0);
                 CHECK_INT(w.b.state, i == 1 ? BRIDGE_BREAKER_CLOSED : BRIDGE_BREAKER_OPEN);
                 CHECK_INT(due_ms(&w, 5), 0);
@@ -310,7 +323,7 @@ TEST(the_time_that_it_is_open_adds_up)
         world w = world_new();
 
         for (unsigned i = 0; i < 2; i++) {
-                bridge_breaker_refuse(&w.b, &w.events[i], w.now, w.now, 100, false);
+                hear(&w, i, throttled, 100);
                 pass_ms(&w, 0);
                 pass_ms(&w, 70);
                 CHECK_INT(bridge_breaker_open_ns(&w.b, w.now) / CEL_NS_PER_MS, 100 * i + 70);
@@ -325,7 +338,7 @@ TEST(one_request_for_several_events_is_one_refusal)
         world w = world_new();
 
         for (unsigned i = 0; i < 50; i++)
-                bridge_breaker_refuse(&w.b, &w.events[i], w.now, w.now, 0, i > 0);
+                hear(&w, i, (bridge_outcome){.status = 500, .verdict = failed.verdict, .shared = i > 0}, 0);
         CHECK_INT(w.b.refused, 1);
         CHECK_INT(w.events[49].blamed, 1);
 }

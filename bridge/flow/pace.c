@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/flow/pace.h"
 
-void bridge_pace_init(bridge_pace *pace, double per_second, unsigned burst)
+void bridge_pace_set(bridge_pace *pace, double per_second, unsigned burst)
 {
-        *pace = (bridge_pace){.burst = burst};
-        if (per_second > 0)
-                pace->interval_ns = (int64_t)((double)CEL_NS_PER_S / per_second + 0.999); /* not too many */
-}
-
-void bridge_pace_change(bridge_pace *pace, double per_second, unsigned burst)
-{
-        cel_time next = pace->next;
-
-        bridge_pace_init(pace, per_second, burst);
-        pace->next = next;
+        pace->burst = burst;
+        pace->interval_ns = per_second > 0 ? (int64_t)((double)CEL_NS_PER_S / per_second + 0.999)
+                                           : 0; /* not too many */
 }
 
 cel_time bridge_pace_due(const bridge_pace *pace, cel_time now)

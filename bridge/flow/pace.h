@@ -14,11 +14,8 @@ typedef struct bridge_pace {
         cel_time next; /* when the next one would go if there were no bursts */
 } bridge_pace;
 
-/* `per_second` 0: no limit. `burst` is at least 1. */
-void bridge_pace_init(bridge_pace *pace, double per_second, unsigned burst);
-
-/* The same from now on, but what was taken stays taken. */
-void bridge_pace_change(bridge_pace *pace, double per_second, unsigned burst);
+/* The rate from now on; what was taken stays taken. `per_second` 0: no limit, as in a pace that is all zero. `burst` is at least 1. */
+void bridge_pace_set(bridge_pace *pace, double per_second, unsigned burst);
 
 /* When may the next one go? `now` or later. */
 cel_time bridge_pace_due(const bridge_pace *pace, cel_time now);

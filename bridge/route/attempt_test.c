@@ -194,7 +194,7 @@ static void check_answered(const int *statuses, bool retry_ambiguous, int expect
         CHECK_INT(cel_http_response_status(a.w.caller.answer), expected_status);
         CHECK_BYTES(cel_http_response_body(a.w.caller.answer, &n), "said", 4);
         CHECK_INT(stub_api_requests_n(&a.api), expected_requests);
-        CHECK(a.w.route.failing == (expected_status >= 500));
+        CHECK((a.w.route.failures > 0) == (expected_status >= 500));
         bridge_caller_fini(&a.w.caller);
         stub_api_stop(&a.api);
         world_fini(&a.w);

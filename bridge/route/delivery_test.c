@@ -65,7 +65,6 @@ TEST(half_of_the_wait_before_another_attempt_is_fixed)
         cel_task *task = fixture_spawn(&w.f, "event", deliver, &w);
         CHECK_PENDING(task);
         CHECK_INT(w.route.failures, 1);
-        CHECK(w.route.failing);
         fixture_advance_ms(&w.f, 499); /* half of a wait is fixed */
         CHECK_INT(w.route.failures, 1);
         fixture_advance_ms(&w.f, 501);
@@ -191,7 +190,7 @@ TEST(an_event_waits_for_the_turn_that_the_rate_gives_it)
         world w;
 
         world_init(&w, &(cel_http_header){"X-Source", "test"});
-        bridge_pace_init(&w.route.pace, 1, 1);
+        bridge_pace_set(&w.route.pace, 1, 1);
         bridge_pace_take(&w.route.pace, cel_clock_now(w.f.clock)); /* another one has just gone */
         bridge_pace_take(&w.route.pace, bridge_pace_due(&w.route.pace, cel_clock_now(w.f.clock)));
         cel_task *task = fixture_spawn(&w.f, "event", deliver, &w);
@@ -283,7 +282,7 @@ TEST(an_event_that_is_not_held_knows_what_it_waits_for)
         w.route.breaker.rests = cel_time_add_ms(cel_clock_now(w.f.clock), 60000);
         check_delay(&w, 0, true, false, "breaker");
         w.route.breaker.rests = (cel_time){0};
-        bridge_pace_init(&w.route.pace, 1, 1);
+        bridge_pace_set(&w.route.pace, 1, 1);
         for (unsigned i = 0; i < 20; i++)
                 bridge_pace_take(&w.route.pace, bridge_pace_due(&w.route.pace, cel_clock_now(w.f.clock)));
         check_delay(&w, 0, false, false, "rate");

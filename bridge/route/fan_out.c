@@ -100,13 +100,6 @@ bridge_sharers *bridge_sharers_free(bridge_sharers *sharers)
         return NULL;
 }
 
-void bridge_sharers_listen(const bridge_source *source)
-{
-        const bridge_sharers *sharers = source->sharers;
-
-        bridge_source_pause(source, sharers && sharers->resting == sharers->n);
-}
-
 void bridge_sharers_join(bridge_source *source)
 {
         bridge_sharers *sharers = source->sharers;
@@ -117,7 +110,7 @@ void bridge_sharers_join(bridge_source *source)
                 sharers->routes[i]->sharers = sharers;
                 sharers->resting += sharers->routes[i]->rests;
         }
-        bridge_sharers_listen(source);
+        bridge_source_pause(source, sharers->resting == sharers->n);
 }
 
 /* --- Who gets it ------------------------------------------------------------------------------ */

@@ -22,9 +22,6 @@ bridge_sharers *bridge_sharers_free(bridge_sharers *sharers);
 /* Tell them that they have this source from now on. Never waits. */
 void bridge_sharers_join(bridge_source *source);
 
-/* The source has opened: it rests if all of its routes do. Never waits. */
-void bridge_sharers_listen(const bridge_source *source);
-
 /* Events of a source in hand at once; one that three routes get counts three times. */
 enum { BRIDGE_FAN_OUT_HANDS = 1024 };
 

@@ -21,7 +21,7 @@ void bridge_gate_wake(bridge_route *route)
 
 /* The source of several routes rests while none of them can send. One whose API is away asks with what it has parked, if there is any: else all
  * others would get copies of what comes meanwhile. */
-static void rest(bridge_route *route, bool rests)
+static void rest_sharer(bridge_route *route, bool rests)
 {
         bridge_sharers *sharers = route->sharers;
 
@@ -40,7 +40,7 @@ void bridge_gate_shut(bridge_route *route, bridge_shut why)
 {
         if (route->shut == 0) {
                 bridge_source_pause(&route->source, true);
-                rest(route, true);
+                rest_sharer(route, true);
         }
         route->shut |= why;
 }
@@ -54,13 +54,7 @@ void bridge_gate_reopen(bridge_route *route, bridge_shut why)
                 return;
         bridge_source_pause(&route->source, false);
         if (route->breaker.state == BRIDGE_BREAKER_CLOSED)
-                rest(route, false);
-}
-
-void bridge_gate_listens(bridge_route *route)
-{
-        if (route->shut)
-                bridge_source_pause(&route->source, true);
+                rest_sharer(route, false);
 }
 
 /* The route takes new events when one may go, unless it has some that wait for that already. Somebody has to look when the time has come. */
@@ -74,7 +68,7 @@ static void take_or_not(bridge_route *route, cel_time now)
                 bridge_gate_reopen(route, BRIDGE_SHUT_BREAKER);
 }
 
-static void update(cel_ctx *ctx, bridge_route *route, cel_time now);
+static void follow_breaker(cel_ctx *ctx, bridge_route *route, cel_time now);
 
 static int64_t ms_until(cel_ctx *ctx, cel_time until)
 {
@@ -113,8 +107,8 @@ static int attend_breaker(cel_ctx *ctx, void *arg)
                route->breaker.state != BRIDGE_BREAKER_CLOSED) {
                 r = wait_for_change(ctx, route, next_look(route, cel_ctx_now(ctx)));
                 if (r == CEL_ETIMEDOUT && !route->shut && route->meter.in_hand == 0)
-                        rest(route, false); /* nothing that was parked has come to ask with */
-                update(ctx, route, cel_ctx_now(ctx));
+                        rest_sharer(route, false); /* nothing that was parked has come to ask with */
+                follow_breaker(ctx, route, cel_ctx_now(ctx));
         }
         return 0;
 }
@@ -141,29 +135,16 @@ static const bridge_route *teller_of(const bridge_route *route)
         return server ? server->teller : route;
 }
 
-/* "; 99 more lead to this server" where the trouble is not only this route's, else nothing. */
-static void put_others(const bridge_route *route, char text[64])
-{
-        unsigned n = 0;
-
-        *text = '\0';
-        for (const bridge_route *r = route->of_server && route->server ? route->server->routes : NULL; r;
-             r = r->neighbour)
-                n += r != route;
-        if (n > 0)
-                snprintf(text, 64, "; %u more lead%s to this server", n, n == 1 ? "s" : "");
-}
-
-static void on_open(cel_ctx *ctx, bridge_route *route, cel_time now)
+static void tell_opening(cel_ctx *ctx, bridge_route *route, cel_time now)
 {
         const bridge_breaker *breaker = &route->breaker;
         const bridge_route *teller = teller_of(route);
         int64_t ms = (bridge_breaker_until(breaker).ns - now.ns) / CEL_NS_PER_MS;
-        char others[64];
+        unsigned others_n = route->of_server && route->server ? route->server->refs - 1 : 0;
+        char others[64] = "";
 
         /* The teller may be this route as it was before a reload. */
         route->opening_told |= strcmp(teller->config->name, route->config->name) == 0;
-        begin_to_attend(ctx, route);
         if (breaker->rests.ns == CEL_TIME_NEVER.ns) {
                 cel_error(ctx, "BRIDGE-ROUTE-DISABLED",
                           "route=%s sends nothing until it is probed or the configuration is read again: %s",
@@ -172,7 +153,9 @@ static void on_open(cel_ctx *ctx, bridge_route *route, cel_time now)
         }
         if (teller != route || !bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_OPEN))
                 return;
-        put_others(route, others);
+        if (others_n > 0)
+                snprintf(others, sizeof(others), "; %u more lead%s to this server", others_n,
+                         others_n == 1 ? "s" : "");
         if (now.ns < breaker->rests.ns || breaker->is_certain || breaker->missed > 0)
                 cel_warn(ctx, "BRIDGE-ROUTE-OPEN", "route=%s sends nothing for %s: %s%s", route->config->name,
                          bridge_duration(ms > 0 ? ms : 0).text, breaker->why, others);
@@ -189,28 +172,26 @@ static void on_open(cel_ctx *ctx, bridge_route *route, cel_time now)
                          route->config->name, breaker->why);
 }
 
-static void on_closed(cel_ctx *ctx, bridge_route *route, cel_time now)
-{
-        if (route->opening_told && bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_CLOSED))
-                cel_info(ctx, "BRIDGE-ROUTE-CLOSED", "route=%s sends as before, after %s",
-                         route->config->name,
-                         bridge_duration((now.ns - route->breaker.opened_at.ns) / CEL_NS_PER_MS).text);
-        route->opening_told = false;
-}
-
 /* Do and say what has changed at the breaker. */
-static void update(cel_ctx *ctx, bridge_route *route, cel_time now)
+static void follow_breaker(cel_ctx *ctx, bridge_route *route, cel_time now)
 {
+        const bridge_breaker *breaker = &route->breaker;
         bool has_changed = bridge_breaker_update(&route->breaker, now);
 
-        if (has_changed && route->breaker.state == BRIDGE_BREAKER_OPEN)
-                on_open(ctx, route, now);
+        if (has_changed && breaker->state == BRIDGE_BREAKER_OPEN) {
+                begin_to_attend(ctx, route);
+                tell_opening(ctx, route, now);
+        }
         take_or_not(route, now);
         if (!has_changed)
                 return;
-        if (route->breaker.state == BRIDGE_BREAKER_CLOSED) {
-                rest(route, route->shut > 0);
-                on_closed(ctx, route, now);
+        if (breaker->state == BRIDGE_BREAKER_CLOSED) {
+                rest_sharer(route, route->shut > 0);
+                if (route->opening_told && bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_CLOSED))
+                        cel_info(ctx, "BRIDGE-ROUTE-CLOSED", "route=%s sends as before, after %s",
+                                 route->config->name,
+                                 bridge_duration((now.ns - breaker->opened_at.ns) / CEL_NS_PER_MS).text);
+                route->opening_told = false;
         }
         bridge_journal_change(route->journal);
         bridge_gate_wake(route);
@@ -223,15 +204,14 @@ void bridge_gate_pause(cel_ctx *ctx, bridge_route *route, bool pause)
         if (route->paused == pause)
                 return;
         route->paused = pause;
-        if (pause)
+        if (pause) {
                 bridge_gate_shut(route, BRIDGE_SHUT_OPERATOR);
-        else
-                bridge_gate_reopen(route, BRIDGE_SHUT_OPERATOR);
-        if (pause)
                 cel_info(ctx, "BRIDGE-ROUTE-PAUSED", "route=%s sends nothing until it is resumed",
                          route->config->name);
-        else
+        } else {
+                bridge_gate_reopen(route, BRIDGE_SHUT_OPERATOR);
                 cel_info(ctx, "BRIDGE-ROUTE-RESUMED", "route=%s", route->config->name);
+        }
         bridge_journal_change(route->journal);
         bridge_gate_wake(route);
 }
@@ -241,7 +221,7 @@ bool bridge_gate_probe(cel_ctx *ctx, bridge_route *route)
         if (route->breaker.state != BRIDGE_BREAKER_OPEN)
                 return false;
         bridge_breaker_probe(&route->breaker);
-        update(ctx, route, cel_ctx_now(ctx));
+        follow_breaker(ctx, route, cel_ctx_now(ctx));
         bridge_gate_wake(route);
         return true;
 }
@@ -261,7 +241,7 @@ static void agree_on_rate(bridge_server *server, const bridge_route_config *conf
                         lowest = flow;
         }
         if (lowest)
-                bridge_pace_change(&server->pace, lowest->rate_per_second, lowest->rate_burst);
+                bridge_pace_set(&server->pace, lowest->rate_per_second, lowest->rate_burst);
 }
 
 void bridge_gate_join(bridge_route *route)
@@ -284,175 +264,90 @@ void bridge_gate_part(bridge_route *route)
         agree_on_rate(route->server, route->config);
 }
 
-/* No request of any route has reached the server for a while: ask it together, and not each by itself. */
-static void heed(cel_ctx *ctx, bridge_route *route)
-{
-        cel_time now = cel_ctx_now(ctx);
-        bool is_news = route->breaker.missed < BRIDGE_UNREACHABLE_MAX;
-
-        route->of_server = true;
-        bridge_breaker_miss(&route->breaker, now, now, BRIDGE_UNREACHABLE_MAX);
-        if (is_news)
-                snprintf(route->breaker.why, sizeof(route->breaker.why), "%s", route->server->why);
-        update(ctx, route, now);
-}
-
 void bridge_gate_heed(cel_ctx *ctx, bridge_route *route)
 {
-        if (route->server->unreachable >= BRIDGE_UNREACHABLE_MAX)
-                heed(ctx, route);
-}
+        bridge_breaker *breaker = &route->breaker;
+        bool is_reached = route->server->unreachable < BRIDGE_UNREACHABLE_MAX;
 
-static void tell_neighbours(cel_ctx *ctx, const bridge_route *route)
-{
-        bridge_server *server = route->server;
-
-        snprintf(server->why, sizeof(server->why), "route %.40s: %.100s", route->config->name,
-                 route->breaker.why);
-        for (bridge_route *r = server->routes; r; r = r->neighbour)
-                if (r != route)
-                        heed(ctx, r);
-}
-
-/* The server has answered: what it was not asked for by others may go. */
-static void free_neighbours(cel_ctx *ctx, const bridge_route *route)
-{
-        for (bridge_route *r = route->server->routes; r; r = r->neighbour) {
-                if (r == route || r->breaker.missed == 0)
-                        continue;
-                bridge_breaker_reach(&r->breaker);
-                update(ctx, r, cel_ctx_now(ctx));
-                bridge_gate_wake(r);
-        }
+        if (is_reached && breaker->missed == 0)
+                return;
+        if (!is_reached && breaker->missed < BRIDGE_UNREACHABLE_MAX)
+                snprintf(breaker->why, sizeof(breaker->why), "%s", route->server->why);
+        route->of_server |= !is_reached;
+        bridge_breaker_hear_others(breaker, is_reached, cel_ctx_now(ctx));
+        follow_breaker(ctx, route, cel_ctx_now(ctx));
+        if (is_reached)
+                bridge_gate_wake(route);
 }
 
 /* --- Before an attempt ------------------------------------------------------------------------ */
-
-/* Refused events have a quarter of the places for their requests, so that they hold up nobody; unless most of them are taken now. */
-static bool has_place(const bridge_route *route, const bridge_attempts *attempts)
-{
-        return attempts->refused.ns == 0 || route->repeats == 0 || bridge_breaker_cures(&route->breaker) ||
-               4 * (route->repeats + 1) <= route->config->concurrency;
-}
 
 bridge_hindrance bridge_gate_hindrance(const bridge_route *route, const bridge_wait *wait, cel_time now)
 {
         const bridge_breaker *breaker = &route->breaker;
         const bridge_attempts *attempts = wait->attempts;
+        bool is_away = bridge_breaker_is_away(breaker), is_refused = attempts->refused.ns > 0;
+        cel_time due = bridge_breaker_due(breaker, attempts, now);
 
         if (route->paused)
                 return (bridge_hindrance){BRIDGE_DELAY_PAUSED, CEL_TIME_NEVER};
         if (now.ns < wait->not_before.ns)
                 return (bridge_hindrance){wait->delay, wait->not_before};
-        cel_time due = bridge_breaker_due(breaker, attempts, now);
-        bool is_away = bridge_breaker_is_away(breaker);
-        if (due.ns > now.ns)
+        if (now.ns < due.ns)
                 return (bridge_hindrance){is_away || now.ns < breaker->rests.ns ? BRIDGE_DELAY_BREAKER
                                                                                 : BRIDGE_DELAY_RATE,
                                           due};
-        if (is_away && attempts->refused.ns > 0 && route->fresh > 0)
-                return (bridge_hindrance){BRIDGE_DELAY_BREAKER, CEL_TIME_NEVER}; /* new events ask first */
+
+        /* New events ask first whether the API is back. */
+        if (is_away && is_refused && route->fresh > 0)
+                return (bridge_hindrance){BRIDGE_DELAY_BREAKER, CEL_TIME_NEVER};
+
+        /* The requests under way will tell whether the event is to blame, at no cost. */
         if (!is_away && bridge_breaker_doubts(breaker, attempts) && route->share.taken > wait->slot.held)
-                return (bridge_hindrance){BRIDGE_DELAY_RETRY,
-                                          CEL_TIME_NEVER}; /* they will tell, without a place for this one */
-        return (bridge_hindrance){BRIDGE_DELAY_CONCURRENCY,
-                                  has_place(route, attempts) ? now : CEL_TIME_NEVER};
+                return (bridge_hindrance){BRIDGE_DELAY_RETRY, CEL_TIME_NEVER};
+
+        /* Refused events have a quarter of the slots, so that they hold up nobody; unless most of them are taken now. */
+        if (is_refused && route->repeats > 0 && 4 * (route->repeats + 1) > route->config->concurrency &&
+            !bridge_breaker_cures(breaker))
+                return (bridge_hindrance){BRIDGE_DELAY_CONCURRENCY, CEL_TIME_NEVER};
+        return (bridge_hindrance){BRIDGE_DELAY_CONCURRENCY, now};
 }
 
-/* Half of the places are for events that do not wait for another attempt. Where parking takes longer than the wait, that is the price. For the
- * rate all wait alike. */
-static bool is_crowded(const bridge_route *route, const bridge_wait *wait, bridge_delay delay)
-{
-        return wait->attempts->refused.ns > 0 && !wait->nowhere_else && delay != BRIDGE_DELAY_RATE &&
-               2 * (route->waiting + 1) > route->config->concurrency;
-}
-
-/* The event cannot go: must it wait elsewhere? */
-static bool is_for_later(const bridge_route *route, bridge_wait *wait, bridge_hindrance why, cel_time now)
-{
-        bool too_long = why.until.ns != CEL_TIME_NEVER.ns && why.until.ns > wait->held_until.ns;
-        bool moves = wait->moves && !wait->paced;
-
-        /* The API's own rate comes round sooner than any rung ends. */
-        if (why.delay == BRIDGE_DELAY_RATE && now.ns >= wait->not_before.ns && !moves)
-                return false;
-        if (!moves && !too_long && now.ns < wait->held_until.ns && !is_crowded(route, wait, why.delay))
-                return false;
-        wait->delay = why.delay;
-        if (wait->delay == BRIDGE_DELAY_RETRY && (moves || !too_long))
-                wait->delay = moves ? BRIDGE_DELAY_SHARED : BRIDGE_DELAY_CROWDED;
-        /* When nobody knows how long: until its own time, or the shortest. What moves waits for the route in the route's own queue. */
-        cel_time until = moves || why.until.ns == CEL_TIME_NEVER.ns ? wait->not_before : why.until;
-        wait->later_ms = until.ns > now.ns ? (until.ns - now.ns) / CEL_NS_PER_MS + 1 : 1;
-        if (wait->is_rough && !moves &&
-            route->park) /* it comes back when its rung ends, and needs no place to wait for the rest */
-                wait->later_ms = bridge_park_rung_ms(route->park, wait->later_ms);
-        return true;
-}
-
-/* Wait until the event may go, or something has changed. A new event that waits for the API tells the source that no more are needed. */
-static void wait_here(cel_ctx *ctx, bridge_route *route, const bridge_wait *wait, bridge_hindrance why)
-{
-        bool is_held = cel_ctx_now(ctx).ns < wait->held_until.ns && wait->held_until.ns < why.until.ns;
-        bool is_refused = wait->attempts->refused.ns > 0;
-        bool is_last = why.delay == BRIDGE_DELAY_RETRY && why.until.ns == CEL_TIME_NEVER.ns;
-        bool is_fresh = !is_refused &&
-                        (why.delay == BRIDGE_DELAY_BREAKER || why.delay == BRIDGE_DELAY_RATE) &&
-                        cel_ctx_now(ctx).ns >= wait->not_before.ns;
-
-        route->waiting += is_refused;
-        route->fresh += is_fresh;
-        route->doubted += is_last;
-        if (is_fresh) {
-                bridge_breaker_want(&route->breaker, cel_ctx_now(ctx));
-                take_or_not(route, cel_ctx_now(ctx));
-        }
-        wait_for_change(ctx, route, is_held ? wait->held_until : why.until);
-        route->waiting -= is_refused;
-        route->fresh -= is_fresh;
-        route->doubted -= is_last;
-}
-
-/* Get a slot for an event whose time has come. Returns false after a wait, when all of that has to be looked at again. */
-static bool get_slot(cel_ctx *ctx, bridge_route *route, bridge_wait *wait)
-{
-        if (wait->slot.held || bridge_slot_take(&route->share, &wait->slot))
-                return true;
-        CEL_WITHIN_MS(ctx, ms_until(ctx, wait->held_until));
-
-        if (bridge_slot_wait(ctx, &route->share, route->stop, &wait->slot) == CEL_ENOMEM)
-                wait_for_change(ctx, route, cel_time_add_ms(cel_ctx_now(ctx), NO_MEMORY_WAIT_MS));
-        return false; /* things have changed meanwhile */
-}
-
-/* Does the written rate let it go now? Else its own time is later from here on. */
-static bool is_its_time(bridge_route *route, bridge_wait *wait, cel_time now)
+/* Take what a request needs once nothing hinders it: a time of the written rate, a slot, and room in the budget for retries. Returns false if
+ * the event has to wait, and *ret_why says for what. */
+static bool claim_turn(bridge_route *route, bridge_wait *wait, cel_time now, bridge_hindrance *ret_why)
 {
         bridge_pace *pace = route->config->flow.rate_of_server ? &route->server->pace : &route->pace;
+        bool is_retry = wait->retry &&
+                        route->breaker.state == BRIDGE_BREAKER_CLOSED; /* questions are few as it is */
 
-        if (wait->paced || pace->interval_ns == 0)
-                return true;
-        cel_time due = bridge_pace_due(pace, now);
-        if (due.ns <= wait->held_until.ns) { /* else it waits elsewhere, and takes nobody's time */
-                bridge_pace_take(pace, due);
-                wait->paced = true;
-        }
-        wait->not_before = due;
-        wait->delay = BRIDGE_DELAY_RATE;
-        return due.ns <= now.ns;
-}
-
-/* The event has a slot, and goes if the budget for retries has room. That does not count questions, which are few as it is. */
-static bool set_out(bridge_route *route, bridge_wait *wait, cel_time now)
-{
-        bool is_retry = wait->retry && route->breaker.state == BRIDGE_BREAKER_CLOSED;
-
-        if (route->server && !bridge_retry_budget_take(&route->server->budget, now, is_retry)) {
-                wait->not_before = cel_time_add_ms(now, BUDGET_WAIT_MS + cel__random() % BUDGET_WAIT_MS);
-                wait->delay = BRIDGE_DELAY_RETRY;
-                bridge_slot_give(&route->share, &wait->slot);
+        *ret_why = bridge_gate_hindrance(route, wait, now);
+        if (now.ns < ret_why->until.ns) {
+                wait->paced &= now.ns < wait->not_before.ns; /* a time of the rate that has passed is lost */
                 return false;
         }
+        if (!wait->paced && pace->interval_ns > 0) {
+                wait->not_before = bridge_pace_due(pace, now);
+                wait->delay = BRIDGE_DELAY_RATE;
+                wait->paced = wait->not_before.ns <=
+                              wait->held_until.ns; /* else it waits elsewhere, and takes nobody's time */
+                if (wait->paced)
+                        bridge_pace_take(pace, wait->not_before);
+        }
+        if (now.ns >= wait->not_before.ns) {
+                if (!wait->slot.held && !bridge_slot_take(&route->share, &wait->slot))
+                        return false;
+                if (!route->server || bridge_retry_budget_take(&route->server->budget, now, is_retry))
+                        return true;
+                wait->not_before = cel_time_add_ms(now, BUDGET_WAIT_MS + cel__random() % BUDGET_WAIT_MS);
+                wait->delay = BRIDGE_DELAY_RETRY;
+        }
+        *ret_why = (bridge_hindrance){wait->delay, wait->not_before};
+        return false;
+}
+
+static void set_out(bridge_route *route, bridge_wait *wait, cel_time now)
+{
         wait->paced = false;
         wait->trial = route->config->flow.concurrency_min > 0 && bridge_limit_is_trial(&route->server->limit);
         wait->went = now;
@@ -461,41 +356,98 @@ static bool set_out(bridge_route *route, bridge_wait *wait, cel_time now)
         bridge_breaker_go(&route->breaker, wait->attempts, now);
         if (bridge_breaker_is_away(&route->breaker)) /* refused events wait for who asks first */
                 bridge_gate_wake(route);
+}
+
+/* The event cannot go: must it wait elsewhere? Then `wait` says why, and for how long. */
+static bool is_for_later(const bridge_route *route, bridge_wait *wait, bridge_hindrance why, cel_time now)
+{
+        bool is_known = why.until.ns != CEL_TIME_NEVER.ns,
+             too_long = is_known && why.until.ns > wait->held_until.ns;
+        bool needs_slot = why.until.ns <= now.ns, moves = wait->moves && !wait->paced && !needs_slot;
+
+        /* Half of the places are for events that do not wait for another attempt. For the rate and for a slot all wait alike. */
+        bool is_crowded = wait->attempts->refused.ns > 0 && !wait->nowhere_else &&
+                          why.delay != BRIDGE_DELAY_RATE && !needs_slot &&
+                          2 * (route->waiting + 1) > route->config->concurrency;
+
+        /* The API's own rate comes round sooner than any rung ends. */
+        if (why.delay == BRIDGE_DELAY_RATE && now.ns >= wait->not_before.ns && !moves)
+                return false;
+        if (!moves && !too_long && !is_crowded && now.ns < wait->held_until.ns)
+                return false;
+        wait->delay = why.delay;
+        if (wait->delay == BRIDGE_DELAY_RETRY && (moves || !too_long))
+                wait->delay = moves ? BRIDGE_DELAY_SHARED : BRIDGE_DELAY_CROWDED;
+
+        /* When nobody knows how long: until its own time, or the shortest. What moves waits for the route in the route's own queue. */
+        cel_time until = moves || !is_known ? wait->not_before : why.until;
+        wait->later_ms = until.ns > now.ns ? (until.ns - now.ns) / CEL_NS_PER_MS + 1 : 1;
+
+        /* After a rough wait it comes back when its rung ends, and needs no place to wait for the rest. */
+        if (wait->is_rough && !moves && route->park)
+                wait->later_ms = bridge_park_rung_ms(route->park, wait->later_ms);
         return true;
 }
 
+static void wait_for_slot(cel_ctx *ctx, bridge_route *route, bridge_wait *wait)
+{
+        CEL_WITHIN_MS(ctx, ms_until(ctx, wait->held_until));
+
+        if (bridge_slot_wait(ctx, &route->share, route->stop, &wait->slot) == CEL_ENOMEM)
+                wait_for_change(ctx, route, cel_time_add_ms(cel_ctx_now(ctx), NO_MEMORY_WAIT_MS));
+}
+
+/* Wait until the event may go, or something has changed. A new event that waits for the API tells the source that no more are needed. */
+static void wait_here(cel_ctx *ctx, bridge_route *route, const bridge_wait *wait, bridge_hindrance why,
+                      cel_time now)
+{
+        bool is_held = now.ns < wait->held_until.ns && wait->held_until.ns < why.until.ns;
+        bool is_refused = wait->attempts->refused.ns > 0;
+        bool is_doubted = why.delay == BRIDGE_DELAY_RETRY && why.until.ns == CEL_TIME_NEVER.ns;
+        bool is_fresh = !is_refused &&
+                        (why.delay == BRIDGE_DELAY_BREAKER || why.delay == BRIDGE_DELAY_RATE) &&
+                        now.ns >= wait->not_before.ns;
+
+        route->waiting += is_refused;
+        route->fresh += is_fresh;
+        route->doubted += is_doubted;
+        if (is_fresh) {
+                bridge_breaker_want(&route->breaker, now);
+                take_or_not(route, now);
+        }
+        wait_for_change(ctx, route, is_held ? wait->held_until : why.until);
+        route->waiting -= is_refused;
+        route->fresh -= is_fresh;
+        route->doubted -= is_doubted;
+}
+
+/* Each round finds the one reason to wait, and until when, and then acts. After a wait all is looked at again. */
 bridge_turn bridge_gate_enter(cel_ctx *ctx, bridge_route *route, bridge_wait *wait)
 {
         bridge_turn turn = BRIDGE_TURN_STOP;
+        bridge_hindrance why;
 
-        for (;;) {
+        while (!cel_ctx_canceled(ctx) && (wait->accepted || !cel_future_done(route->stop))) {
                 cel_time now = cel_ctx_now(ctx);
-                bool stops = cel_future_done(route->stop);
 
-                if ((stops && !wait->accepted) || cel_ctx_canceled(ctx))
+                if (claim_turn(route, wait, now, &why)) {
+                        set_out(route, wait, now);
+                        turn = BRIDGE_TURN_GO;
                         break;
-                bridge_hindrance why = bridge_gate_hindrance(route, wait, now);
-                if (why.until.ns <= now.ns) {
-                        if (!is_its_time(route, wait, now))
-                                continue;
-                        if (get_slot(ctx, route, wait) && set_out(route, wait, now)) {
-                                turn = BRIDGE_TURN_GO;
-                                break;
-                        }
-                        if (!stops && (wait->slot.held || now.ns < wait->held_until.ns))
-                                continue;
                 }
-                bridge_slot_give(&route->share, &wait->slot); /* others may use the slot */
-                if (stops)
+                bridge_slot_give(&route->share, &wait->slot); /* others may use it meanwhile */
+                if (cel_future_done(route->stop))
                         break;
-                wait->paced &= now.ns < wait->not_before.ns; /* what the rate gave it is lost */
                 if (is_for_later(route, wait, why, now)) {
                         turn = BRIDGE_TURN_LATER;
                         break;
                 }
-                wait_here(ctx, route, wait, why);
+                if (why.until.ns <= now.ns)
+                        wait_for_slot(ctx, route, wait);
+                else
+                        wait_here(ctx, route, wait, why, now);
         }
-        if (turn != BRIDGE_TURN_GO)
+        if (turn == BRIDGE_TURN_STOP)
                 bridge_slot_give(&route->share, &wait->slot);
         if (route->shut & BRIDGE_SHUT_BREAKER)
                 take_or_not(route, cel_ctx_now(ctx));
@@ -505,7 +457,8 @@ bridge_turn bridge_gate_enter(cel_ctx *ctx, bridge_route *route, bridge_wait *wa
 /* --- After an attempt ------------------------------------------------------------------------- */
 
 /* Why the breaker opens, if it does. */
-static void explain(bridge_route *route, const bridge_attempts *attempts, const bridge_outcome *outcome)
+static void note_why_it_opens(bridge_route *route, const bridge_attempts *attempts,
+                              const bridge_outcome *outcome)
 {
         bridge_breaker *breaker = &route->breaker;
         const char *why = outcome->verdict.why ? bridge_failure_text(outcome->verdict.why) : attempts->error;
@@ -521,37 +474,6 @@ static void explain(bridge_route *route, const bridge_attempts *attempts, const 
                 snprintf(breaker->why, sizeof(breaker->why), "answered %d: %.280s", outcome->status, why);
         else
                 snprintf(breaker->why, sizeof(breaker->why), "%.*s", BRIDGE_BREAKER_WHY_BYTES - 1, why);
-}
-
-/* A request has ended: what does that say about the route, and about the event? */
-static bridge_blame judge(bridge_route *route, const bridge_wait *wait, bridge_attempts *attempts,
-                          const bridge_outcome *outcome, cel_time now)
-{
-        bridge_breaker *breaker = &route->breaker;
-        const bridge_verdict *verdict = &outcome->verdict;
-        bool is_throttle = verdict->class == BRIDGE_THROTTLE;
-
-        if (verdict->class == BRIDGE_OK) {
-                bridge_breaker_succeed(breaker, attempts, wait->went, now);
-                return (bridge_blame){0};
-        }
-        explain(route, attempts, outcome);
-        if (verdict->class == BRIDGE_AUTH)
-                bridge_breaker_bar(breaker, now);
-        if (verdict->no_connection) {
-                bridge_breaker_miss(breaker, wait->went, now, breaker->missed + 1);
-                return (bridge_blame){.is_away = bridge_breaker_is_away(breaker)};
-        }
-        if (verdict->class == BRIDGE_ROUTE || (verdict->class == BRIDGE_AUTH && verdict->attempts_max == 0))
-                bridge_breaker_stop(breaker, wait->went, now, verdict->for_good);
-        else if (verdict->class == BRIDGE_REJECT && outcome->status > 0)
-                bridge_breaker_answer(breaker, wait->went, now);
-        else if (verdict->class != BRIDGE_FREE && (verdict->class != BRIDGE_REJECT || verdict->ambiguous) &&
-                 !outcome->trial)
-                return bridge_breaker_refuse(breaker, attempts, wait->went, now,
-                                             is_throttle ? bridge_asked_ms(route->config, outcome) : 0,
-                                             outcome->shared);
-        return (bridge_blame){0};
 }
 
 /* The API has refused an event again, and taken others meanwhile. */
@@ -583,13 +505,11 @@ static void note_failure(cel_ctx *ctx, bridge_route *route, const bridge_attempt
         cel_time now = cel_ctx_now(ctx), *told = &route->meter.failure_told;
 
         bridge_journal_failure(route, attempts, bridge_class_names[verdict->class]);
-        route->failures++;
         if (blame->is_passed && attempts->blamed == 2 && !blame->is_away)
                 tell_refusals(ctx, route, attempts);
         route->of_server = verdict->no_connection || bridge_server_was_overloaded(outcome);
-        if (route->failing && route->told)
+        if (route->failures++ > 0 && route->told)
                 return;
-        route->failing = true;
         route->told = false;
         if (told->ns > 0 && now.ns - told->ns < TOLD_MS * CEL_NS_PER_MS)
                 return;
@@ -601,54 +521,62 @@ static void note_failure(cel_ctx *ctx, bridge_route *route, const bridge_attempt
                          step == BRIDGE_STEP_AGAIN ? "; trying again" : "");
 }
 
-static void note_success(cel_ctx *ctx, bridge_route *route)
-{
-        if (!route->failing)
-                return;
-        route->failing = false;
-        if (route->told && bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_RECOVERED))
-                cel_info(ctx, "BRIDGE-ROUTE-RECOVERED", "route=%s delivers again, after %llu failed attempts",
-                         route->config->name, (unsigned long long)route->failures);
-        route->failures = 0;
-}
-
 /* What the request says about the server is for all routes to it. */
 static void tell_server(cel_ctx *ctx, bridge_route *route, const bridge_wait *wait,
                         const bridge_outcome *outcome)
 {
         bridge_server *server = route->server;
-        unsigned before = server->unreachable;
+        bool was_away = server->unreachable >= BRIDGE_UNREACHABLE_MAX;
 
         if (route->config->flow.concurrency_min > 0)
                 bridge_server_measure(server, cel_ctx_now(ctx), wait->went, outcome);
         bridge_server_hear(server, outcome);
-        if (server->unreachable == BRIDGE_UNREACHABLE_MAX)
-                tell_neighbours(ctx, route);
-        else if (before >= BRIDGE_UNREACHABLE_MAX && server->unreachable == 0)
-                free_neighbours(ctx, route);
+        if (was_away == (server->unreachable >= BRIDGE_UNREACHABLE_MAX))
+                return;
+        snprintf(server->why, sizeof(server->why), "route %.40s: %.100s", route->config->name,
+                 route->breaker.why);
+        for (bridge_route *other = server->routes; other; other = other->neighbour)
+                if (other != route)
+                        bridge_gate_heed(ctx, other);
+}
+
+/* What follows from the outcome of a request: for the route, for its server, and for the event. */
+static bridge_decision judge_outcome(cel_ctx *ctx, bridge_route *route, const bridge_wait *wait,
+                                     bridge_attempts *attempts, bridge_outcome *outcome)
+{
+        cel_time now = cel_ctx_now(ctx);
+        bool is_taken = outcome->verdict.class == BRIDGE_OK;
+
+        if (!is_taken && outcome->chance == 0) /* costs a system call */
+                outcome->chance = cel__random();
+        if (!is_taken)
+                note_why_it_opens(route, attempts, outcome);
+        outcome->trial = wait->trial && bridge_server_was_overloaded(outcome);
+        bridge_blame blame = bridge_breaker_hear(&route->breaker, attempts, outcome,
+                                                 bridge_asked_ms(route->config, outcome), wait->went, now);
+        if (route->server && !outcome->shared)
+                tell_server(ctx, route, wait, outcome);
+        bridge_decision decision = bridge_decide(route->config, attempts, outcome, &blame,
+                                                 (now.ns - wait->went.ns) / CEL_NS_PER_MS, outcome->chance);
+
+        if (!is_taken)
+                note_failure(ctx, route, attempts, outcome, &blame, decision.step);
+        else if (route->failures > 0 && route->told &&
+                 bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_RECOVERED))
+                cel_info(ctx, "BRIDGE-ROUTE-RECOVERED", "route=%s delivers again, after %llu failed attempts",
+                         route->config->name, (unsigned long long)route->failures);
+        if (is_taken)
+                route->failures = 0;
+        follow_breaker(ctx, route, now);
+        return decision;
 }
 
 bridge_decision bridge_gate_leave(cel_ctx *ctx, bridge_route *route, bridge_wait *wait,
                                   bridge_attempts *attempts, bridge_outcome *outcome)
 {
-        cel_time now = cel_ctx_now(ctx);
-        bridge_decision decision = {0};
+        bridge_decision decision = outcome ? judge_outcome(ctx, route, wait, attempts, outcome)
+                                           : (bridge_decision){0};
 
-        if (outcome) {
-                if (outcome->chance == 0 && outcome->verdict.class != BRIDGE_OK) /* costs a system call */
-                        outcome->chance = cel__random();
-                outcome->trial = wait->trial && bridge_server_was_overloaded(outcome);
-                bridge_blame blame = judge(route, wait, attempts, outcome, now);
-                if (route->server && !outcome->shared)
-                        tell_server(ctx, route, wait, outcome);
-                decision = bridge_decide(route->config, attempts, outcome, &blame,
-                                         (now.ns - wait->went.ns) / CEL_NS_PER_MS, outcome->chance);
-                if (decision.step == BRIDGE_STEP_DONE)
-                        note_success(ctx, route);
-                else
-                        note_failure(ctx, route, attempts, outcome, &blame, decision.step);
-                update(ctx, route, now);
-        }
         route->repeats -= wait->repeats;
         bridge_slot_give(&route->share, &wait->slot);
         if ((wait->repeats && route->waiting > 0) || /* for this place */

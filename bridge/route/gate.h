@@ -46,11 +46,8 @@ typedef struct bridge_wait {
 void bridge_gate_join(bridge_route *route);
 void bridge_gate_part(bridge_route *route);
 
-/* The route is about to begin: others may have learned something of the server before. */
+/* Heed what other routes have learned of the server: they ask one that is not reached together, and not each by itself. Never waits. */
 void bridge_gate_heed(cel_ctx *ctx, bridge_route *route);
-
-/* The source is open: events may have come before, and opened the breaker. */
-void bridge_gate_listens(bridge_route *route);
 
 /* Take no events for this reason, or not for this one any more: for all of them, see bridge_shut. Never waits. */
 void bridge_gate_shut(bridge_route *route, bridge_shut why);

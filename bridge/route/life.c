@@ -86,7 +86,7 @@ static int join_server(bridge_fleet *fleet, bridge_route *route)
                           config->flow.concurrency_min > 0 ? &route->server->slots : &route->own_slots,
                           config->concurrency);
         bridge_gate_join(route);
-        bridge_pace_init(&route->pace, config->flow.rate_per_second, config->flow.rate_burst);
+        bridge_pace_set(&route->pace, config->flow.rate_per_second, config->flow.rate_burst);
         return 0;
 }
 

@@ -6,7 +6,6 @@
 #include "bridge/route/dead_letter.h"
 #include "bridge/route/delivery.h"
 #include "bridge/route/fan_out.h"
-#include "bridge/route/gate.h"
 #include "bridge/route/needs.h"
 #include "bridge/route/source.h"
 #include "bridge/verdict/retry_after.h"
@@ -248,10 +247,9 @@ static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
         r = inlet->kind->open(ctx, inlet);
         if (r < 0)
                 return explain(ctx, inlet, r);
-        if (source->route)
-                bridge_gate_listens(source->route);
-        else
-                bridge_sharers_listen(source);
+        if (source->route ? source->route->shut > 0
+                          : source->sharers && source->sharers->resting == source->sharers->n)
+                bridge_source_pause(source, true); /* events may have come before, and opened a breaker */
         r = learn_what_outlasts(ctx, inlet);
         if (r < 0) {
                 r = explain(ctx, inlet, r);

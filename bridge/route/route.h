@@ -206,8 +206,7 @@ typedef struct bridge_route {
         unsigned shut;
         bool paused; /* by the operator */
 
-        /* The last attempt failed, which is said once until one succeeds; so many have failed since then. */
-        bool failing;
+        /* Attempts that have failed since the last success. The log says so once. */
         uint64_t failures;
 
         /* The last failure may be the server's, and so concern all routes to it. */
