@@ -209,61 +209,26 @@ static cel_time deadline_of(cel_ctx *ctx, const cel_notification *call)
         return cel_time_add_ms(came.ns ? came : cel_ctx_now(ctx), ms);
 }
 
-/* Headers of the answer that mean something to the caller. */
-static int put_answer_headers(const cel_http_response *answer, cel_headers *headers)
+/* The status, the headers of the answer that mean something to the caller, and `error`, unless that is NULL. */
+static int make_reply_headers(const bridge_attempts *attempts, const char *error, cel_headers **ret_headers)
 {
+        const cel_http_response *answer = attempts->caller->answer;
         bridge_text json = {.bytes_max = ANSWER_HEADERS_BYTES_MAX};
-
-        bridge_answer_headers_put(&json, answer, bridge_replied_headers);
-        int r = json.n > 0 ? cel_headers_set_str(headers, "x-celadon-response-headers", json.bytes) : 0;
-        bridge_text_fini(&json);
-        return r;
-}
-
-static int make_headers(const bridge_attempts *attempts, bool too_large, cel_headers **ret_headers)
-{
         cel_auto(cel_headers) *headers = NULL;
         int r = cel_headers_new(&headers);
 
-        if (r >= 0 && attempts->caller->answer)
-                r = put_answer_headers(attempts->caller->answer, headers);
+        if (answer)
+                bridge_answer_headers_put(&json, answer, bridge_replied_headers);
+        if (r >= 0 && json.n > 0)
+                r = cel_headers_set_str(headers, "x-celadon-response-headers", json.bytes);
+        bridge_text_fini(&json);
         if (r >= 0)
-                r = cel_headers_set_int(headers, "x-celadon-status",
-                                        attempts->caller->answer ? attempts->status : 0);
-        if (r >= 0 && too_large)
-                r = cel_headers_set_str(headers, "x-celadon-error", BRIDGE_ANSWER_TOO_LONG);
-        else if (r >= 0 && !attempts->caller->answer)
-                r = cel_headers_set_str(headers, "x-celadon-error", attempts->error);
+                r = cel_headers_set_int(headers, "x-celadon-status", answer ? attempts->status : 0);
+        if (r >= 0 && error)
+                r = cel_headers_set_str(headers, "x-celadon-error", error);
         if (r >= 0)
                 *ret_headers = CEL_TAKE(headers);
         return r;
-}
-
-/* Of a client's pseudo-queue RabbitMQ says that it is none, although it delivers. */
-static unsigned flags_for(const char *reply_to)
-{
-        static const char direct[] = "amq.rabbitmq.reply-to.";
-
-        return strncmp(reply_to, direct, sizeof(direct) - 1) == 0 ? 0 : CEL_PUBLISH_MANDATORY;
-}
-
-/* Sent, and sent again while the connection is away: the caller takes the first one. */
-static int publish(cel_ctx *ctx, bridge_route *route, const cel_message *reply,
-                   const bridge_attempts *attempts)
-{
-        cel_time deadline = attempts->caller->deadline;
-        int64_t left = deadline.ns == CEL_TIME_NEVER.ns ? 0
-                                                        : (deadline.ns - cel_ctx_now(ctx).ns) / CEL_NS_PER_MS;
-        CEL_WITHIN_MS(ctx, left > REPLY_MS_MIN ? left : REPLY_MS_MIN);
-        int r;
-
-        for (unsigned n = 1;; n++) {
-                r = cel_publish(ctx, attempts->transport, reply, flags_for(reply->routing_key));
-                if (r != CEL_EUNKNOWN && r != CEL_ENACK)
-                        return r;
-                if (!bridge_back_off(ctx, route, n))
-                        return r;
-        }
 }
 
 /* Put the answer into the reply. Returns false if it is too large: then only its beginning is here. */
@@ -283,18 +248,36 @@ static bool put_answer(const bridge_route *route, const cel_http_response *answe
         return true;
 }
 
-/* Returns whether a queue has taken it. */
-static bool send(cel_ctx *ctx, bridge_route *route, const cel_message *call, const bridge_attempts *attempts)
+/* Of a client's pseudo-queue RabbitMQ says that it is none, although it delivers. */
+static int publish_reply(cel_ctx *ctx, const bridge_outgoing *out)
 {
-        const cel_http_response *answer = attempts->caller->answer;
+        static const char direct[] = "amq.rabbitmq.reply-to.";
+        bool is_direct = strncmp(out->message->routing_key, direct, sizeof(direct) - 1) == 0;
+
+        return cel_publish(ctx, out->attempts->transport, out->message,
+                           is_direct ? 0 : CEL_PUBLISH_MANDATORY);
+}
+
+/* Returns whether a queue has taken it. */
+static bool send_reply(cel_ctx *ctx, bridge_route *route, const cel_message *call, bridge_attempts *attempts)
+{
+        const bridge_caller *caller = attempts->caller;
+        int64_t left_ms = caller->deadline.ns == CEL_TIME_NEVER.ns
+                                  ? 0
+                                  : (caller->deadline.ns - cel_ctx_now(ctx).ns) / CEL_NS_PER_MS;
         cel_auto(cel_headers) *headers = NULL;
         cel_message reply = {.routing_key = call->reply_to, .correlation_id = call->correlation_id};
-        bool too_large = answer && !put_answer(route, answer, &reply);
-        int r = make_headers(attempts, too_large, &headers);
+        const char *error = caller->answer ? NULL : attempts->error;
+        CEL_WITHIN_MS(ctx, left_ms > REPLY_MS_MIN ? left_ms : REPLY_MS_MIN);
 
+        if (caller->answer && !put_answer(route, caller->answer, &reply))
+                error = BRIDGE_ANSWER_TOO_LONG;
+        int r = make_reply_headers(attempts, error, &headers);
         reply.headers = headers;
         if (r >= 0)
-                r = publish(ctx, route, &reply, attempts);
+                r = bridge_publish_until_safe(ctx, &(bridge_outgoing){BRIDGE_PROOF_REPLY, publish_reply,
+                                                                      .route = route, .message = &reply,
+                                                                      .attempts = attempts});
         if (r >= 0)
                 return true;
         route->replies_lost++;
@@ -305,22 +288,13 @@ static bool send(cel_ctx *ctx, bridge_route *route, const cel_message *call, con
 }
 
 /* The answer is told, or cannot be. */
-static int settle(cel_ctx *ctx, bridge_route *route, const cel_message *call, bridge_reason reason,
-                  bridge_attempts *attempts)
+static int reply_and_settle(cel_ctx *ctx, bridge_route *route, const cel_message *call, bridge_reason reason,
+                            bridge_attempts *attempts)
 {
-        bool told = send(ctx, route, call, attempts);
-
-        if (!told && !attempts->caller->ok)
+        if (!send_reply(ctx, route, call, attempts) && !attempts->caller->ok)
                 return bridge_dead_letter(ctx, route, call, reason, attempts);
         attempts->proof = attempts->caller->ok ? BRIDGE_PROOF_ANSWER : BRIDGE_PROOF_REPLY;
         return bridge_settle(route, attempts);
-}
-
-static bridge_reason reason_of(const bridge_attempts *attempts)
-{
-        if (attempts->caller->answer)
-                return BRIDGE_HTTP_STATUS;
-        return attempts->maybe_delivered ? BRIDGE_AMBIGUOUS : BRIDGE_MAX_AGE;
 }
 
 int bridge_deliver_call(cel_ctx *ctx, bridge_route *route, const cel_notification *call,
@@ -330,10 +304,13 @@ int bridge_deliver_call(cel_ctx *ctx, bridge_route *route, const cel_notificatio
 
         attempts->caller = &caller;
         int r = bridge_call(ctx, route, call, request, attempts);
+        bridge_reason reason = caller.answer               ? BRIDGE_HTTP_STATUS
+                               : attempts->maybe_delivered ? BRIDGE_AMBIGUOUS
+                                                           : BRIDGE_MAX_AGE;
 
         if (r >= 0 && caller.ok)
                 bridge_journal_delivered(route, call);
-        r = r < 0 ? bridge_give_back(attempts) : settle(ctx, route, call->raw, reason_of(attempts), attempts);
+        r = r < 0 ? bridge_give_back(attempts) : reply_and_settle(ctx, route, call->raw, reason, attempts);
         bridge_caller_fini(&caller);
         attempts->caller = NULL;
         return r;
@@ -345,7 +322,7 @@ int bridge_refuse_call(cel_ctx *ctx, bridge_route *route, const cel_message *mes
         bridge_caller caller = {.deadline = CEL_TIME_NEVER};
 
         attempts->caller = &caller;
-        int r = settle(ctx, route, message, reason, attempts);
+        int r = reply_and_settle(ctx, route, message, reason, attempts);
 
         attempts->caller = NULL;
         return r;

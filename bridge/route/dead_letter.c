@@ -27,7 +27,7 @@ enum {
 };
 
 /* A queue that is there is used as it is, also by a user who may not declare any: needs.h has looked whether it keeps its messages. */
-static int declare(cel_ctx *ctx, cel_transport *transport, const char *name)
+static int declare_durable(cel_ctx *ctx, cel_transport *transport, const char *name)
 {
         cel_queue_state state;
         int r = cel_transport_declare_queue(ctx, transport, &(cel_queue){.name = name, .durable = true});
@@ -39,70 +39,36 @@ static int declare(cel_ctx *ctx, cel_transport *transport, const char *name)
 
 int bridge_dead_letter_declare(cel_ctx *ctx, cel_transport *transport, const bridge_route_config *route)
 {
-        int r = declare(ctx, transport, route->dead_letter_queue);
-        int copies = r >= 0 && route->dead_letter_copy ? declare(ctx, transport, route->dead_letter_copy) : 0;
+        int r = declare_durable(ctx, transport, route->dead_letter_queue);
+        int copies = r >= 0 && route->dead_letter_copy
+                             ? declare_durable(ctx, transport, route->dead_letter_copy)
+                             : 0;
 
         return copies < 0 ? copies : r;
 }
 
-/* The original's headers and ours; or ours alone, where there is no room for all: the body matters more. */
-static int make_headers(const bridge_route *route, const cel_message *message, bool with_original,
-                        bridge_reason reason, const bridge_attempts *attempts, cel_headers **ret_headers)
+/* Once the letter is safe, another queue gets a copy, if it takes it at once: the event does not wait for that. Of an event that is such
+ * a copy there is none, so that no two routes send each other theirs for ever. The copy has a key of its own: an event may be given up twice,
+ * also by two routes, and each time is told. */
+static void publish_alert(cel_ctx *ctx, const bridge_outgoing *out, cel_message copy)
 {
+        const bridge_route *route = out->route;
+        const bridge_attempts *attempts = out->attempts;
         cel_auto(cel_headers) *headers = NULL;
-        int r = bridge_copy_headers(message, with_original, &headers);
-
-        if (r < 0)
-                return r;
-        if (bridge_is_parked(message)) {
-                bridge_forget_deaths(headers); /* of our own making */
-                bridge_park_erase(headers);
-        }
-        if (!with_original)
-                r = cel_headers_set_bool(headers, "x-celadon-headers-dropped", true);
-        if (r >= 0)
-                r = bridge_letter_write(headers, route->config, message, reason, attempts);
-        if (r < 0)
-                return r;
-        *ret_headers = CEL_TAKE(headers);
-        return 0;
-}
-
-/* With a key of its own: an event may be given up twice, also by two routes, and each time is told. */
-static int make_copy_headers(const bridge_route *route, const cel_headers *letter,
-                             const bridge_attempts *attempts, cel_headers **ret_headers)
-{
-        cel_auto(cel_headers) *headers = NULL;
+        cel_auto_free char *dead_route = NULL;
         char key[CEL__UUID_DASHED_BYTES];
-        int r = cel_headers_copy(letter, &headers);
+        CEL_WITHIN_MS(ctx, ANSWER_MS_MAX);
 
+        if (!route->config->dead_letter_copy ||
+            cel_headers_get_str(out->message->headers, BRIDGE_DEAD_ROUTE, &dead_route) != CEL_ENOTFOUND)
+                return;
         cel__uuid_dashed(key);
+        int r = cel_headers_copy(copy.headers, &headers);
         if (r >= 0)
                 r = cel_headers_set_str(headers, BRIDGE_KEPT_KEY, key);
         if (r >= 0)
                 r = cel_headers_set_str(headers, BRIDGE_DEAD_ROUTE,
                                         attempts->route ? attempts->route : route->config->name);
-        if (r < 0)
-                return r;
-        *ret_headers = CEL_TAKE(headers);
-        return 0;
-}
-
-/* Once the letter is safe, another queue gets a copy, if it takes it at once: the event does not wait for that. Of an event that is such
- * a copy there is none, so that no two routes send each other theirs for ever. */
-static void publish_copy(cel_ctx *ctx, const bridge_route *route, const cel_message *original,
-                         const cel_message *letter, const bridge_attempts *attempts)
-{
-        enum { COPY_MS_MAX = 10 * 1000 };
-        cel_auto(cel_headers) *headers = NULL;
-        cel_auto_free char *dead_route = NULL;
-        cel_message copy = *letter;
-        CEL_WITHIN_MS(ctx, COPY_MS_MAX);
-
-        if (!route->config->dead_letter_copy ||
-            cel_headers_get_str(original->headers, BRIDGE_DEAD_ROUTE, &dead_route) != CEL_ENOTFOUND)
-                return;
-        int r = make_copy_headers(route, letter->headers, attempts, &headers);
         if (r < 0)
                 cel_fail(ctx, r, "%s", cel_error_text(r));
         copy.routing_key = route->config->dead_letter_copy;
@@ -116,41 +82,34 @@ static void publish_copy(cel_ctx *ctx, const bridge_route *route, const cel_mess
                          route->config->name, bridge_log_text(attempts->key).text, copy.routing_key,
                          cel_ctx_error_text(ctx, r));
         if (r == CEL_EUNROUTABLE) /* somebody deleted the queue: the next one has it again */
-                declare(ctx, attempts->transport, copy.routing_key);
+                declare_durable(ctx, attempts->transport, copy.routing_key);
 }
 
-static int publish_once(cel_ctx *ctx, const bridge_route *route, const cel_message *original,
-                        const cel_headers *headers, bridge_attempts *attempts)
-{
-        cel_message letter = *original;
-
-        letter.exchange = "";
-        letter.routing_key = route->config->dead_letter_queue;
-        letter.headers = headers;
-        int r = bridge_publish_copy(ctx, attempts->transport, letter, BRIDGE_PROOF_DEAD_LETTER, attempts);
-        if (r == CEL_EUNROUTABLE) { /* somebody deleted the queue */
-                if (bridge_may_log(route->journal, BRIDGE_LOG_DEAD_LETTER_QUEUE))
-                        cel_warn(ctx, "BRIDGE-DEAD-LETTER-QUEUE",
-                                 "route=%s queue %s is gone; declaring it again", route->config->name,
-                                 route->config->dead_letter_queue);
-                int declared = bridge_dead_letter_declare(ctx, attempts->transport, route->config);
-                if (declared < 0) /* which says more */
-                        return declared;
-        }
-        if (r >= 0)
-                publish_copy(ctx, route, original, &letter, attempts);
-        return r;
-}
-
-static int try_once(cel_ctx *ctx, const bridge_route *route, const cel_message *message, bool with_original,
-                    bridge_reason reason, bridge_attempts *attempts)
+/* With the original's headers and ours; or ours alone, where there is no room for all: the body matters more. */
+static int publish_letter(cel_ctx *ctx, const bridge_outgoing *out, cel_transport *transport,
+                          bool with_original)
 {
         cel_auto(cel_headers) *headers = NULL;
-        int r = make_headers(route, message, with_original, reason, attempts, &headers);
+        cel_message letter = *out->message;
+        int r = bridge_copy_headers(out->message, with_original, &headers);
 
-        if (r < 0)
-                return cel_fail(ctx, r, "%s", cel_error_text(r));
-        return publish_once(ctx, route, message, headers, attempts);
+        if (r >= 0 && bridge_is_parked(out->message)) {
+                bridge_forget_deaths(headers); /* of our own making */
+                bridge_park_erase(headers);
+        }
+        if (r >= 0 && !with_original)
+                r = cel_headers_set_bool(headers, "x-celadon-headers-dropped", true);
+        if (r >= 0)
+                r = bridge_letter_write(headers, out->route->config, out->message, out->reason,
+                                        out->attempts);
+        letter.exchange = "";
+        letter.routing_key = out->queue;
+        letter.headers = headers;
+        r = r < 0 ? cel_fail(ctx, r, "%s", cel_error_text(r))
+                  : bridge_publish_copy(ctx, transport, letter, BRIDGE_PROOF_DEAD_LETTER, out->attempts);
+        if (r >= 0)
+                publish_alert(ctx, out, letter);
+        return r == CEL_ETOOBIG && with_original ? publish_letter(ctx, out, transport, false) : r;
 }
 
 /* --- On a bus in a file ------------------------------------------------------------------------ */
@@ -172,98 +131,43 @@ static void write_bus_url(char url[BUS_URL_BYTES])
         bridge_text_fini(&text);
 }
 
-/* The bus stays open: who has one such letter has more. */
-static int open_bus(cel_ctx *ctx, bridge_fleet *fleet)
+/* The broker has a limit for messages, which this one exceeds: RabbitMQ 4 takes smaller ones than RabbitMQ 3. So the letter goes, whole, into a
+ * queue of the same name on a bus in a file (docs/BUS.md). That bus stays open: who has one such letter has more. */
+static int publish_to_file(cel_ctx *ctx, const bridge_outgoing *out)
 {
+        bridge_fleet *fleet = out->route->fleet;
         char url[BUS_URL_BYTES];
 
-        if (fleet->oversized)
-                return 0;
         write_bus_url(url);
-        return cel_transport_open(ctx, url, &fleet->oversized);
-}
-
-/* The letter's routing key is the queue's name there, too. */
-static int put_into_bus(cel_ctx *ctx, bridge_route *route, const cel_message *letter,
-                        bridge_attempts *attempts)
-{
-        bridge_fleet *fleet = route->fleet;
-        int r = open_bus(ctx, fleet);
-
+        int r = fleet->oversized ? 0 : cel_transport_open(ctx, url, &fleet->oversized);
         if (r >= 0)
                 r = cel_transport_declare_queue(ctx, fleet->oversized,
-                                                &(cel_queue){.name = letter->routing_key, .durable = true});
+                                                &(cel_queue){.name = out->queue, .durable = true});
         if (r >= 0)
-                r = bridge_publish_copy(ctx, fleet->oversized, *letter, BRIDGE_PROOF_DEAD_LETTER, attempts);
-        if (r >= 0 && bridge_may_log(route->journal, BRIDGE_LOG_DEAD_LETTER_FILE)) {
-                char url[BUS_URL_BYTES];
-
-                write_bus_url(url);
+                r = publish_letter(ctx, out, fleet->oversized, true);
+        if (r >= 0 && bridge_may_log(out->route->journal, BRIDGE_LOG_DEAD_LETTER_FILE))
                 cel_warn(ctx, "BRIDGE-DEAD-LETTER-FILE",
                          "route=%s the broker takes no dead letter of %zu bytes, so it is on a bus of this "
                          "machine: celadon bus show --url '%.*s' %s",
-                         route->config->name, letter->body_bytes, (int)strcspn(url, "?"), url,
-                         letter->routing_key);
-        }
-        return r;
-}
-
-/* The broker has a limit for messages, which this one exceeds: RabbitMQ 4 takes smaller ones than RabbitMQ 3. So the letter goes, whole, into a
- * queue of the same name on a bus in a file (docs/BUS.md), where there is room for all of the event's headers. */
-static int put_into_file(cel_ctx *ctx, bridge_route *route, const cel_message *message, bridge_reason reason,
-                         bridge_attempts *attempts)
-{
-        cel_auto(cel_headers) *headers = NULL;
-        cel_message letter = *message;
-        int r = make_headers(route, message, true, reason, attempts, &headers);
-
-        if (r == CEL_ETOOBIG)
-                r = make_headers(route, message, false, reason, attempts, &headers);
-        if (r < 0)
-                return cel_fail(ctx, r, "%s", cel_error_text(r));
-        letter.exchange = "";
-        letter.routing_key = route->config->dead_letter_queue;
-        letter.headers = headers;
-        r = put_into_bus(ctx, route, &letter, attempts);
-        if (r >= 0)
-                publish_copy(ctx, route, message, &letter, attempts);
+                         out->route->config->name, out->message->body_bytes, (int)strcspn(url, "?"), url,
+                         out->queue);
         return r;
 }
 
 /* --- The whole -------------------------------------------------------------------------------- */
 
-/* However often it takes. While this waits, the event keeps its place among those in hand, so intake comes to
- * rest by itself when no dead letter can be written. */
-static int publish_until_confirmed(cel_ctx *ctx, bridge_route *route, const cel_message *message,
-                                   bridge_reason reason, bridge_attempts *attempts)
+/* A queue that somebody has deleted is declared again, for the next try. */
+static int publish_dead(cel_ctx *ctx, const bridge_outgoing *out)
 {
-        bool with_original = true;
+        int r = publish_letter(ctx, out, out->attempts->transport, true);
 
-        for (unsigned n = 1;; n++) {
-                int r = try_once(ctx, route, message, with_original, reason, attempts);
-
-                if (r == CEL_ETOOBIG && with_original) {
-                        with_original = false;
-                        continue;
-                }
-                if (r == CEL_ETOOBIG)
-                        r = put_into_file(ctx, route, message, reason, attempts);
-                bool told = route->meter.dead_letters_failing;
-                if (r != CEL_EUNROUTABLE) /* else the queue was gone, and is there again */
-                        route->meter.dead_letters_failing = r < 0 && r != CEL_ECANCELED;
-                if (r >= 0)
-                        return 0;
-                if (r == CEL_ECANCELED)
-                        return r;
-                if (r != CEL_EUNROUTABLE && !told &&
-                    bridge_may_log(route->journal, BRIDGE_LOG_DEAD_LETTER_FAILED))
-                        cel_error(ctx, "BRIDGE-DEAD-LETTER-FAILED",
-                                  "route=%s queue %s: %s; the event stays unacknowledged, trying again",
-                                  route->config->name, route->config->dead_letter_queue,
-                                  cel_ctx_error_text(ctx, r));
-                if (!bridge_back_off(ctx, route, n))
-                        return CEL_ECANCELED;
-        }
+        if (r != CEL_EUNROUTABLE)
+                return r == CEL_ETOOBIG ? publish_to_file(ctx, out) : r;
+        if (bridge_may_log(out->route->journal, BRIDGE_LOG_DEAD_LETTER_QUEUE))
+                cel_warn(ctx, "BRIDGE-DEAD-LETTER-QUEUE", "route=%s queue %s is gone; declaring it again",
+                         out->route->config->name, out->queue);
+        int declared = bridge_dead_letter_declare(ctx, out->attempts->transport, out->route->config);
+        return declared < 0 ? declared : r; /* which says more */
 }
 
 bool bridge_discards(const bridge_route_config *route, bridge_reason reason)
@@ -292,7 +196,12 @@ int bridge_give_up(cel_ctx *ctx, bridge_route *route, const cel_message *message
 int bridge_dead_letter(cel_ctx *ctx, bridge_route *route, const cel_message *message, bridge_reason reason,
                        bridge_attempts *attempts)
 {
-        if (publish_until_confirmed(ctx, route, message, reason, attempts) < 0)
+        const bridge_outgoing out = {
+                BRIDGE_PROOF_DEAD_LETTER, publish_dead,       .queue = route->config->dead_letter_queue,
+                .route = route,           .message = message, .attempts = attempts,
+                .reason = reason};
+
+        if (bridge_publish_until_safe(ctx, &out) < 0)
                 return bridge_give_back(attempts);
         route->meter.dead[reason]++;
         if (attempts->n == 0) /* its attempts have told already */

@@ -4,17 +4,11 @@
 #include "bridge/config/uses.h"
 #include "bridge/letter/copy.h"
 #include "bridge/letter/parked.h"
-#include "bridge/route/journal.h"
 #include "bridge/route/settle.h"
 #include "bridge/route/source.h"
-#include "bridge/yaml/schema.h"
 
-#include <stdio.h>
-
-/* --- Parking ---------------------------------------------------------------------------------- */
-
-static int make_headers(const bridge_route *route, const cel_message *message, int64_t wait_ms,
-                        int64_t rung_ms, const bridge_attempts *attempts, cel_headers **ret_headers)
+static int make_parked_headers(const bridge_route *route, const cel_message *message, int64_t wait_ms,
+                               int64_t rung_ms, const bridge_attempts *attempts, cel_headers **ret_headers)
 {
         cel_auto(cel_headers) *headers = NULL;
         int64_t now_ms = bridge_time_of_day_ms();
@@ -51,77 +45,61 @@ static int make_headers(const bridge_route *route, const cel_message *message, i
         return 0;
 }
 
-static void count_park(bridge_route *route, int64_t rung_ms, bridge_delay delay)
+/* A queue that somebody has deleted is declared again, for the next try. */
+static int publish_parked(cel_ctx *ctx, const bridge_outgoing *out)
 {
-        route->meter.delayed[delay]++;
-        for (size_t i = 0; i < route->park->ladder.n && i < BRIDGE_PARK_RUNGS_MAX; i++)
-                route->meter.parked[i] += route->park->ladder.ms[i] == rung_ms;
+        bridge_attempts *attempts = out->attempts;
+        bridge_inlet *own = attempts->shared ? bridge_own_inlet(out->route, attempts->shared) : NULL;
+        int r = own && own->unneeded ? own->kind->need(ctx, own) : 0, declared = 0;
+
+        if (r >= 0)
+                r = bridge_publish_copy(ctx, attempts->transport, *out->message, BRIDGE_PROOF_PARKED,
+                                        attempts);
+        if ((r == CEL_EUNROUTABLE || r == CEL_ENOTFOUND) && *out->message->exchange)
+                declared = bridge_park_declare(ctx, attempts->transport, out->route->park);
+        else if (r == CEL_EUNROUTABLE && own)
+                declared = own->kind->need(ctx, own);
+        return declared < 0 ? declared : r;
 }
 
 /* `rung_ms` 0: into the queue that it would come back to. */
-static int try_once(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t rung_ms,
-                    const cel_headers *headers, bridge_attempts *attempts)
+static int park_in_rung(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t wait_ms,
+                        int64_t rung_ms, bool once, bridge_attempts *attempts)
 {
         bridge_rung_name rung = bridge_park_rung_name(route->park, rung_ms);
-        const char *queue = rung_ms > 0 ? rung.text : attempts->home;
+        cel_auto(cel_headers) *headers = NULL;
         cel_message copy = *message;
 
+        if (!attempts->home || !*attempts->home ||
+            make_parked_headers(route, message, wait_ms, rung_ms, attempts, &headers) < 0)
+                return CEL_ETOOBIG;
         copy.exchange = rung_ms > 0 ? rung.text : "";
         copy.routing_key = attempts->home;
         copy.headers = headers;
         copy.has_priority = false;
-        bridge_inlet *own = attempts->shared ? bridge_own_inlet(route, attempts->shared) : NULL;
-        int r = own && own->unneeded ? own->kind->need(ctx, own) : 0;
-
-        if (r >= 0)
-                r = bridge_publish_copy(ctx, attempts->transport, copy, BRIDGE_PROOF_PARKED, attempts);
-        if (r >= 0)
-                count_park(route, rung_ms, attempts->delay);
-        if (r == CEL_ECANCELED)
+        int r = bridge_publish_until_safe(
+                ctx, &(bridge_outgoing){BRIDGE_PROOF_PARKED, publish_parked, .once = once,
+                                        .queue = rung_ms > 0 ? rung.text : attempts->home, .route = route,
+                                        .message = &copy, .attempts = attempts});
+        if (r < 0)
                 return r;
-        bool told = route->meter.parks_failing;
-        route->meter.parks_failing = r < 0;
-        if (r >= 0)
-                return r;
-        if (!told && bridge_may_log(route->journal, BRIDGE_LOG_PARK_FAILED))
-                cel_error(ctx, "BRIDGE-PARK-FAILED",
-                          "route=%s queue %s: %s; the event stays unacknowledged, trying again",
-                          route->config->name, queue, cel_ctx_error_text(ctx, r));
-        if ((r == CEL_EUNROUTABLE || r == CEL_ENOTFOUND) && rung_ms > 0) /* somebody deleted it */
-                bridge_park_declare(ctx, attempts->transport, route->park);
-        else if (r == CEL_EUNROUTABLE && own)
-                own->kind->need(ctx, own);
-        return r;
+        route->meter.delayed[attempts->delay]++;
+        for (size_t i = 0; i < route->park->ladder.n && i < BRIDGE_PARK_RUNGS_MAX; i++)
+                route->meter.parked[i] += route->park->ladder.ms[i] == rung_ms;
+        return 0;
 }
 
 int bridge_park(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t wait_ms,
                 bridge_attempts *attempts)
 {
-        cel_auto(cel_headers) *headers = NULL;
-
         bool is_short = attempts->shared && wait_ms < route->park->ladder.ms[0];
-        int64_t rung_ms = is_short ? 0 : bridge_park_rung_ms(route->park, wait_ms);
 
-        if (!attempts->home || !*attempts->home)
-                return CEL_ETOOBIG;
-        int r = make_headers(route, message, wait_ms, rung_ms, attempts, &headers);
-
-        for (unsigned n = 1; r >= 0; n++) {
-                r = try_once(ctx, route, message, rung_ms, headers, attempts);
-                if (r >= 0 || r == CEL_ECANCELED || r == CEL_ETOOBIG)
-                        return r;
-                r = bridge_back_off(ctx, route, n) ? 0 : CEL_ECANCELED;
-        }
-        return r == CEL_ECANCELED ? r : CEL_ETOOBIG;
+        return park_in_rung(ctx, route, message, wait_ms,
+                            is_short ? 0 : bridge_park_rung_ms(route->park, wait_ms), false, attempts);
 }
 
 int bridge_park_anew(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t wait_ms,
                      bridge_attempts *attempts)
 {
-        cel_auto(cel_headers) *headers = NULL;
-
-        if (!attempts->home || !*attempts->home)
-                return CEL_ETOOBIG;
-        int r = make_headers(route, message, wait_ms, 0, attempts, &headers);
-        return r < 0 ? r : try_once(ctx, route, message, 0, headers, attempts);
+        return park_in_rung(ctx, route, message, wait_ms, 0, true, attempts);
 }

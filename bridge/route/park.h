@@ -18,7 +18,7 @@
  * queue.
  * Waits:  until the broker has confirmed it, however long that takes, or the bridge stops. On success `attempts` has the
  *         proof.
- * Errors: CEL_ETOOBIG: it cannot be parked, because its headers leave no room or its queue is not known; CEL_ECANCELED: the
+ * Errors: CEL_ETOOBIG: it cannot be parked, because its headers leave no room or its queue is not known; any other: the
  *         bridge stops. */
 int bridge_park(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t wait_ms,
                 bridge_attempts *attempts);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/settle.h"
 #include "base/random.h"
+#include "bridge/route/journal.h"
 #include "bridge/verdict/retry_after.h"
 
 #include <assert.h>
@@ -19,6 +20,42 @@ int bridge_publish_copy(cel_ctx *ctx, cel_transport *transport, cel_message copy
         if (r >= 0)
                 attempts->proof = proof;
         return r;
+}
+
+/* A dead letter has no other way to go. An event that is too large to be parked waits in hand. A reply is sent again only while the
+ * connection is away: the caller takes the first one. */
+static bool is_worth_another_try(bridge_proof proof, int error)
+{
+        if (proof == BRIDGE_PROOF_REPLY)
+                return error == CEL_EUNKNOWN || error == CEL_ENACK;
+        return error != CEL_ECANCELED && (error != CEL_ETOOBIG || proof == BRIDGE_PROOF_DEAD_LETTER);
+}
+
+int bridge_publish_until_safe(cel_ctx *ctx, const bridge_outgoing *out)
+{
+        bridge_route *route = out->route;
+        bool is_letter = out->proof == BRIDGE_PROOF_DEAD_LETTER;
+        bool *failing = is_letter ? &route->meter.dead_letters_failing : &route->meter.parks_failing;
+        bridge_limited_log id = is_letter ? BRIDGE_LOG_DEAD_LETTER_FAILED : BRIDGE_LOG_PARK_FAILED;
+
+        for (unsigned n = 1;; n++) {
+                int r = out->publish(ctx, out);
+
+                if (r < 0 && !is_worth_another_try(out->proof, r))
+                        return r;
+
+                /* Others tell of a reply that is lost, and of a queue for dead letters that was gone and is there again. */
+                if (out->proof != BRIDGE_PROOF_REPLY && !(is_letter && r == CEL_EUNROUTABLE)) {
+                        if (r < 0 && !*failing && bridge_may_log(route->journal, id))
+                                cel_error(
+                                        ctx, bridge_limited_log_id(id),
+                                        "route=%s queue %s: %s; the event stays unacknowledged, trying again",
+                                        route->config->name, out->queue, cel_ctx_error_text(ctx, r));
+                        *failing = r < 0;
+                }
+                if (r >= 0 || out->once || !bridge_back_off(ctx, route, n))
+                        return r;
+        }
 }
 
 int bridge_settle(bridge_route *route, const bridge_attempts *attempts)

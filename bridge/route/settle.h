@@ -10,8 +10,8 @@
  *     I2  Nothing is acknowledged because the bridge stops, fails or cannot read it: bridge_give_back().
  *     I3  A copy is safe when the bus has confirmed it and has not returned it: persistent, mandatory, with a publisher
  *         confirm. bridge_publish_copy() is the only one that publishes.
- *     I4  A copy that is not safe is published again and again, and the event stays unacknowledged; those in hand fill up,
- *         so intake comes to rest.
+ *     I4  A copy that is not safe is published again and again by bridge_publish_until_safe(), and the event stays
+ *         unacknowledged; those in hand fill up, so intake comes to rest.
  *     I5  An event is settled on the channel that brought it, or not at all: the listener's driver sees to it.
  *     I6  An event is not held unacknowledged beyond hold_max: who would have to wait for longer is parked.
  *     I7  An event is given back only because the bridge stops or cannot hold it, never as a way to try again.
@@ -27,6 +27,23 @@
  * Errors: as cel_publish(). */
 int bridge_publish_copy(cel_ctx *ctx, cel_transport *transport, cel_message copy, bridge_proof proof,
                         bridge_attempts *attempts);
+
+/* What has to be at the broker before an event is settled: its parked copy, its dead letter, or its reply. All pointers are borrowed. */
+typedef struct bridge_outgoing {
+        bridge_proof proof;                                              /* which of the three it is */
+        int (*publish)(cel_ctx *ctx, const struct bridge_outgoing *out); /* one try */
+        bool once;                                                       /* there is no second try */
+        const char *queue;                                               /* for the log */
+        bridge_route *route;
+        const cel_message *message;
+        bridge_attempts *attempts;
+        bridge_reason reason; /* of a dead letter */
+} bridge_outgoing;
+
+/* Try until it is safe, or another try is of no use. The log says once that copies fail, until one is safe again.
+ * Waits:  for that, however long it takes, or until the route stops.
+ * Errors: that of the last try. */
+int bridge_publish_until_safe(cel_ctx *ctx, const bridge_outgoing *out);
 
 /* Acknowledge. Returns what the listener's handler returns for that. */
 int bridge_settle(bridge_route *route, const bridge_attempts *attempts);
