@@ -144,11 +144,8 @@ static void use_ladder(cel_ctx *ctx, bridge_broker *broker, void *park)
 static int use_ladders(cel_ctx *ctx, void *arg)
 {
         bridge_fleet *fleet = arg;
-        /* A reference, since a reload may replace it meanwhile. */
-        bridge_generation *generation = bridge_generation_ref(fleet->generation);
 
-        bridge_brokers_each(ctx, &fleet->brokers, use_ladder, &generation->config->park);
-        bridge_generation_unref(generation);
+        bridge_brokers_each(ctx, &fleet->brokers, use_ladder, &fleet->park);
         return 0;
 }
 

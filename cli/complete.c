@@ -24,7 +24,7 @@ static void offer_routes(const char *path, const char *before, const char *begun
         if (!path || strcmp(path, "-") == 0 || bridge_config_load(path, NULL, NULL, &config) < 0)
                 return;
         for (size_t i = 0; i < config->routes_n; i++)
-                offer(before, config->routes[i].name, "a route", begun);
+                offer(before, config->routes[i]->name, "a route", begun);
 }
 
 static void offer_value(const cli_value *value, const char *config_path, const char *before,

@@ -31,7 +31,7 @@ bool cli_has_route(const cli_verb *verb, const char *path, const bridge_config *
         if (!name || is_entry)
                 return !is_entry;
         for (size_t i = 0; i < config->routes_n; i++) {
-                names[i] = config->routes[i].name;
+                names[i] = config->routes[i]->name;
                 if (strcmp(names[i], name) == 0)
                         return true;
         }

@@ -93,7 +93,7 @@ static bool read_message(const cli_verb *verb, job *j)
 static bool have_one_source(const bridge_config *config)
 {
         for (size_t i = 1; i < config->routes_n; i++)
-                if (config->routes[i].from.fingerprint != config->routes[0].from.fingerprint)
+                if (config->routes[i]->from.fingerprint != config->routes[0]->from.fingerprint)
                         return false;
         return true;
 }
@@ -107,8 +107,8 @@ static const bridge_route_config *find_route(const cli_verb *verb, const job *j)
         if (!cli_has_route(verb, j->config_path, j->config, j->route_name))
                 return NULL;
         for (size_t i = 0; i < j->config->routes_n; i++)
-                if (!j->route_name || strcmp(j->config->routes[i].name, j->route_name) == 0)
-                        return &j->config->routes[i];
+                if (!j->route_name || strcmp(j->config->routes[i]->name, j->route_name) == 0)
+                        return j->config->routes[i];
         return NULL;
 }
 

@@ -87,7 +87,7 @@ static int open_taps(cel_ctx *ctx, job *j, const bridge_part *part)
         j->buses[j->buses_n++] = bus;
         r = cel_transport_ready(ctx, bus);
         for (size_t i = 0; i < config->routes_n && r >= 0; i++) {
-                const bridge_route_config *route = &config->routes[i];
+                const bridge_route_config *route = config->routes[i];
                 tap *t = &j->taps[j->taps_n];
 
                 if (j->route_name && strcmp(route->name, j->route_name) != 0)
@@ -161,7 +161,7 @@ static int tail(const cli_verb *verb, int argc, char **argv)
         j.json |= !isatty(STDOUT_FILENO);
         size_t n = 0;
         for (size_t i = 0; i < j.config->routes_n; i++)
-                n += j.config->routes[i].from.transport->brokers_n;
+                n += j.config->routes[i]->from.transport->brokers_n;
         j.taps = calloc(n, sizeof(*j.taps));
         j.buses = calloc(n, sizeof(*j.buses));
         if (!cli_has_route(verb, j.path, j.config, j.route_name))

@@ -48,6 +48,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         check(r == 0 ? config && lines_n == 0 : !config);
         check(r != CEL_EINVAL || lines_n > 0);
         for (size_t i = 0; config && i < config->routes_n; i++)
-                check_route(&config->routes[i]);
+                check_route(config->routes[i]);
         return 0;
 }

@@ -60,7 +60,6 @@ static void world_init(world *w)
                 w->configs[i] = (bridge_route_config){.name = (char *)names[i],
                                                       .to.url = (char *)"http://h/p?secret=1"};
                 w->routes[i] = (bridge_route){.fleet = &w->fleet,
-                                              .generation = &w->generation,
                                               .config = &w->configs[i],
                                               .park = &w->config.park,
                                               .journal = &w->watch.journal};

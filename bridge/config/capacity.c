@@ -60,7 +60,7 @@ static uint64_t requests_under_way(const bridge_config *config)
         uint64_t requests = 0;
 
         for (size_t i = 0; config && i < config->routes_n; i++)
-                requests += config->routes[i].concurrency;
+                requests += config->routes[i]->concurrency;
         return requests;
 }
 
@@ -96,7 +96,7 @@ static void judge_descriptors(const bridge_config *config, const bridge_capacity
 static void judge_memory(const bridge_config *config, bridge_findings *findings)
 {
         for (size_t i = 0; i < config->routes_n; i++) {
-                const bridge_route_config *route = &config->routes[i];
+                const bridge_route_config *route = config->routes[i];
                 bool tls = strncasecmp(route->to.url, "https:", 6) == 0;
                 unsigned event_kib = EVENT_KIB + (tls ? TLS_KIB : 0);
                 uint64_t kib = (uint64_t)route->concurrency * event_kib;

@@ -177,7 +177,7 @@ static void read_routes(bridge_decoder *d, const bridge_schema_field *field, con
         config->routes = bridge_new(d, node->children_n, sizeof(*config->routes));
         config->entries = bridge_new(d, node->children_n, sizeof(*config->entries));
         if (!config->routes || !config->entries) {
-                d->memory = &config->memory;
+                d->memory = config->common;
                 return;
         }
         for (const bridge_yaml_node *child = node->first; child; child = child->next)
@@ -188,57 +188,23 @@ static void read_routes(bridge_decoder *d, const bridge_schema_field *field, con
         bridge_rivals_fini(&rivals);
         if (config->entries_n > 0 && d->report->errors_n == 0)
                 check_names(d, node);
-        d->memory = &config->memory;
+        d->memory = config->common;
         /* A route takes its events in another way when others have its source, or no longer. */
         for (size_t i = 0; i < config->routes_n; i++)
-                config->routes[i].fingerprint += config->routes[i].from.shared;
+                config->routes[i]->fingerprint += config->routes[i]->from.shared;
 }
 
 bridge_config *bridge_config_free(bridge_config *config)
 {
         if (!config)
                 return NULL;
-        for (size_t i = 0; i < config->routes_n && !config->is_split; i++)
-                bridge_memory_fini(&config->routes[i].memory);
-        if (!config->is_split)
-                bridge_memory_fini(&config->memory);
+        for (size_t i = 0; i < config->routes_n; i++)
+                bridge_memory_unref(config->routes[i]->memory);
+        bridge_memory_unref(config->common);
         bridge_memory_fini(&config->own);
         free(config->redacted);
         free(config);
         return NULL;
-}
-
-int bridge_config_split(bridge_config *config, const bridge_route_config *const *same,
-                        bridge_config **ret_fresh)
-{
-        bridge_config *fresh = calloc(1, sizeof(*fresh));
-        bridge_memory own = {0};
-        bridge_decoder d = {.memory = &own};
-        bridge_route_config *routes = bridge_new(&d, config->routes_n, sizeof(*routes));
-
-        if (!fresh || !routes) {
-                free(fresh);
-                bridge_memory_fini(&own);
-                return CEL_ENOMEM;
-        }
-        *fresh = *config;
-        fresh->own = own;
-        fresh->entries = NULL;
-        fresh->entries_n = 0;
-        fresh->redacted = NULL;
-        fresh->routes = routes;
-        fresh->routes_n = 0;
-        for (size_t i = 0; i < config->routes_n; i++) {
-                if (!same[i]) {
-                        fresh->routes[fresh->routes_n++] = config->routes[i];
-                        continue;
-                }
-                bridge_memory_fini(&config->routes[i].memory);
-                config->routes[i] = *same[i];
-        }
-        config->is_split = true;
-        *ret_fresh = fresh;
-        return 0;
 }
 
 /* ---- Loading. ---- */
@@ -280,9 +246,9 @@ static int decode(bridge_report *report, const bridge_yaml_node *root, bridge_co
 {
         cel_auto(bridge_config) *config = calloc(1, sizeof(*config));
 
-        if (!config)
+        if (!config || !(config->common = bridge_memory_new()))
                 return CEL_ENOMEM;
-        bridge_decoder d = {.report = report, .memory = &config->memory};
+        bridge_decoder d = {.report = report, .memory = config->common};
         config->drain_ms = 30 * SECOND;
         config->log.level = CEL_LOG_INFO;
         config->memory_bytes_max = 128 * MIB;

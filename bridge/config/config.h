@@ -117,7 +117,10 @@ typedef enum bridge_on_unmatched {
 } bridge_on_unmatched;
 
 typedef struct bridge_route_config {
-        bridge_memory memory; /* of all that it has */
+        /* This struct lies in it, with all that it has, and with a reference to the configuration's `common`. Who holds a reference may use
+         * the route when its configuration is gone. */
+        bridge_memory *memory;
+
         char *name;           /* unique */
         uint64_t fingerprint; /* of all of it: as long as that is the same, so is the route */
         char *transport_name; /* owned; NULL: that of all routes which name none */
@@ -184,17 +187,16 @@ typedef struct bridge_config {
         bridge_fingerprints fixed; /* what takes a restart to change: all but routes, transports and drain */
         bridge_admin_config admin;
         bridge_log_config log;
-        char *redacted;              /* owned; {"config": …}, how it was written: see bridge_redact() */
-        bridge_route_config *routes; /* owned */
-        size_t routes_n;             /* up to BRIDGE_ROUTES_MAX */
+        char *redacted;               /* owned; {"config": …}, how it was written: see bridge_redact() */
+        bridge_route_config **routes; /* owned; a reference to the memory of each */
+        size_t routes_n;              /* up to BRIDGE_ROUTES_MAX */
         bridge_http_config http;
         bridge_entry_config
                 *entries; /* owned; routes from HTTP, which are in no other list; in the order of the file */
         size_t entries_n;
 
-        /* Of the routes from HTTP, and the lists of all routes; of the rest, but for what a route has. */
-        bridge_memory own, memory;
-        bool is_split; /* `memory` and that of its routes belong to others: see bridge_config_split() */
+        /* Of the routes from HTTP, and the lists of all routes; a reference to that of the rest, which routes need: transports, `park`. */
+        bridge_memory own, *common;
 } bridge_config;
 
 /* Receives one error: `file:line:column: what is wrong, what would be right`, without newline, valid during
@@ -213,14 +215,6 @@ int bridge_config_parse(const char *name, const char *text, size_t text_bytes,
                         bridge_config_error_fn on_error, void *arg, bridge_config **ret_config);
 
 bridge_config *bridge_config_free(bridge_config *config);
-
-/* Most routes of a configuration may be those of the one before, and go on. Have `config` show them as they were, `same[i]` in the place of
- * route `i`, and give those that are new a configuration of their own, in the same order. It lives as long as one of them does, and
- * `config` borrows from both. So routes that change one after the other do not keep thousands of others in memory.
- * Owns:   *ret_fresh is yours; free it with bridge_config_free(), after `config`.
- * Errors: CEL_ENOMEM. */
-int bridge_config_split(bridge_config *config, const bridge_route_config *const *same,
-                        bridge_config **ret_fresh);
 
 /* Does a notification pass the route's filter? All keys must match, of each key any glob; priorities compare
  * without case. NULL counts as "". */

@@ -41,12 +41,12 @@ TEST(what_an_api_says_counts_only_where_a_route_wants_it)
 {
         bridge_config *config = parse(ROUTE("concurrency: 1"), "");
 
-        CHECK(!config->routes[0].verdicts.body);
-        CHECK(!config->routes[0].verdicts.reject_ambiguous);
+        CHECK(!config->routes[0]->verdicts.body);
+        CHECK(!config->routes[0]->verdicts.reject_ambiguous);
         bridge_config_free(config);
         config = parse(ROUTE("body_verdict: true, on_ambiguous: reject"), "");
-        CHECK(config->routes[0].verdicts.body);
-        CHECK(config->routes[0].verdicts.reject_ambiguous);
+        CHECK(config->routes[0]->verdicts.body);
+        CHECK(config->routes[0]->verdicts.reject_ambiguous);
         bridge_config_free(config);
         parse(ROUTE("on_ambiguous: dead_letter"),
               "f:4:15: \"on_ambiguous\" is \"dead_letter\", write retry or reject\n");
@@ -58,7 +58,7 @@ TEST(a_route_says_which_bodies_are_a_success)
 {
         bridge_config *config =
                 parse(ROUTE("answer: {ok: 'json:/code eq 0', retry: [json:/code gt 9, body exists]}"), "");
-        const bridge_answer_config *answer = config->routes[0].verdicts.answer;
+        const bridge_answer_config *answer = config->routes[0]->verdicts.answer;
 
         CHECK_INT(answer->of[BRIDGE_OK].n, 1);
         CHECK_INT(answer->of[BRIDGE_RETRY].n, 2);
@@ -81,7 +81,7 @@ TEST(a_route_says_which_bodies_are_a_success)
 static bridge_verdict of_410(const char *text)
 {
         bridge_config *config = parse(text, "");
-        bridge_verdict verdict = bridge_verdict_of_status(&config->routes[0].verdicts, 410);
+        bridge_verdict verdict = bridge_verdict_of_status(&config->routes[0]->verdicts, 410);
 
         bridge_config_free(config);
         return verdict;
@@ -107,13 +107,13 @@ TEST(an_operator_may_choose_by_the_environment_where_events_go_and_no_event_may)
         setenv("CELADON_TEST_HOOK", "https://hooks.example.com/T0/B0?x=1", 1);
         setenv("CELADON_TEST_HOST", "hooks.example.com", 1);
         bridge_config *config = parse(TO("url: '{env:CELADON_TEST_HOOK}'"), "");
-        const bridge_target_config *to = &config->routes[0].to;
+        const bridge_target_config *to = &config->routes[0]->to;
         size_t n;
 
         CHECK_STR(to->url, "https://hooks.example.com/T0/B0?x=1");
         CHECK(!to->url_template);
         CHECK_STR(bridge_shown_url(to, &n), "{env:CELADON_TEST_HOOK}");
-        uint64_t before = config->routes[0].fingerprint;
+        uint64_t before = config->routes[0]->fingerprint;
         bridge_config_free(config);
         setenv("CELADON_TEST_HOOK", "http://169.254.169.254/", 1);
         parse(TO("url: '{env:CELADON_TEST_HOOK}'"),
@@ -122,7 +122,7 @@ TEST(an_operator_may_choose_by_the_environment_where_events_go_and_no_event_may)
               "to: write another, or read about \"dangerously_allow_link_local_and_metadata_addresses\"\n");
         setenv("CELADON_TEST_HOOK", "https://h/", 1);
         config = parse(TO("url: '{env:CELADON_TEST_HOOK}'"), "");
-        CHECK(config->routes[0].fingerprint != before);
+        CHECK(config->routes[0]->fingerprint != before);
         bridge_config_free(config);
         parse(TO("url: 'https://{env:CELADON_TEST_HOST}{route}/'"),
               "f:4:6: \"url\" has a value in its scheme, host or port, which must be literal, so that no "
@@ -134,10 +134,10 @@ TEST(redirects_are_followed_only_where_a_route_wants_it)
 {
         bridge_config *config = parse(TO("url: 'http://h/'"), "");
 
-        CHECK(!config->routes[0].to.follow);
+        CHECK(!config->routes[0]->to.follow);
         bridge_config_free(config);
         config = parse(TO("url: 'http://h/', follow: same-origin"), "");
-        CHECK(config->routes[0].to.follow);
+        CHECK(config->routes[0]->to.follow);
         bridge_config_free(config);
         parse(TO("url: 'http://h/', follow: all"),
               "f:4:27: \"follow\" is \"all\", write none or same-origin\n");
@@ -146,7 +146,7 @@ TEST(redirects_are_followed_only_where_a_route_wants_it)
 TEST(a_batch_has_its_defaults_and_enough_events_in_hand)
 {
         bridge_config *config = parse(ROUTE("batch: {count: 50}"), "");
-        const bridge_route_config *route = &config->routes[0];
+        const bridge_route_config *route = config->routes[0];
 
         CHECK_INT(route->batch.count, 50);
         CHECK_INT(route->batch.bytes, 1024 * 1024);
@@ -156,11 +156,11 @@ TEST(a_batch_has_its_defaults_and_enough_events_in_hand)
         CHECK_INT(route->concurrency, 200);
         bridge_config_free(config);
         config = parse(ROUTE("concurrency: 1"), "");
-        CHECK_INT(config->routes[0].batch.count, 0);
+        CHECK_INT(config->routes[0]->batch.count, 0);
         bridge_config_free(config);
         config = parse(ROUTE("batch: {}, hold_max: 10m"), "");
-        CHECK_INT(config->routes[0].batch.count, 100);
-        CHECK_INT(bridge_route_hold_ms_max(&config->routes[0]), 600000 + 30000 + 100 + 30000);
+        CHECK_INT(config->routes[0]->batch.count, 100);
+        CHECK_INT(bridge_route_hold_ms_max(config->routes[0]), 600000 + 30000 + 100 + 30000);
         bridge_config_free(config);
 }
 
@@ -203,10 +203,10 @@ TEST(what_an_api_rejects_is_kept_unless_a_route_says_discard)
 {
         bridge_config *config = parse(ROUTE("concurrency: 1"), "");
 
-        CHECK(!config->routes[0].discard_rejected);
+        CHECK(!config->routes[0]->discard_rejected);
         bridge_config_free(config);
         config = parse(ROUTE("on_reject: discard"), "");
-        CHECK(config->routes[0].discard_rejected);
+        CHECK(config->routes[0]->discard_rejected);
         bridge_config_free(config);
         parse(ROUTE("on_reject: drop"), "f:4:12: \"on_reject\" is \"drop\", write dead_letter or discard\n");
 }

@@ -51,7 +51,7 @@ static const bridge_target_config *check_accepted(outcome *o, const char *text)
         *o = parse(text);
         CHECK_STR(o->lines, "");
         CHECK(o->config);
-        return &o->config->routes[0].to;
+        return &o->config->routes[0]->to;
 }
 
 TEST(each_kind_of_credentials_arrives)

@@ -177,7 +177,7 @@ static void judge_certificate(const bridge_route_config *route, bridge_findings 
 void bridge_judge_certificates(const bridge_config *config, bridge_findings *findings)
 {
         for (size_t i = 0; i < config->routes_n; i++) {
-                const bridge_route_config *route = &config->routes[i];
+                const bridge_route_config *route = config->routes[i];
                 const char *authorities = route->to.connect.ca_file;
 
                 if (route->to.connect.cert_file)

@@ -51,7 +51,7 @@ TEST(tls_and_proxy_arrive)
         const bridge_connect_config *connect;
 
         CHECK_STR(o.lines, "");
-        connect = &o.config->routes[0].to.connect;
+        connect = &o.config->routes[0]->to.connect;
         CHECK_STR(connect->ca_file, "/etc/passwd");
         CHECK_STR(connect->cert_file, "/etc/group");
         CHECK_STR(connect->key_file, "/etc/hosts");
@@ -123,6 +123,6 @@ TEST(a_metadata_address_is_refused_where_it_is_written_unless_that_is_allowed)
         o = parse(TO("http://169.254.169.254/latest",
                      "dangerously_allow_link_local_and_metadata_addresses: true"));
         CHECK_STR(o.lines, "");
-        CHECK(o.config->routes[0].to.connect.any_address);
+        CHECK(o.config->routes[0]->to.connect.any_address);
         bridge_config_free(o.config);
 }

@@ -194,7 +194,7 @@ static void judge_route(const bridge_route_config *route, const bridge_broker_co
 void bridge_judge_order(const bridge_config *config, bridge_findings *findings)
 {
         for (size_t i = 0; i < config->routes_n; i++) {
-                const bridge_route_config *route = &config->routes[i];
+                const bridge_route_config *route = config->routes[i];
                 const bridge_broker_config *broker = &route->from.transport->brokers[0];
 
                 if (route->flow.order != BRIDGE_ORDER_NONE && bridge_transport_url_is_rabbit(broker->url))

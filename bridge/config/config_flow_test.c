@@ -46,7 +46,7 @@ static void check_bad(const char *text, const char *expected)
 TEST(without_a_word_about_it_there_is_no_order)
 {
         cel_auto(bridge_config) *config = parse_good(ROUTE(""));
-        const bridge_flow_config *flow = &config->routes[0].flow;
+        const bridge_flow_config *flow = &config->routes[0]->flow;
 
         CHECK_INT(flow->order, BRIDGE_ORDER_NONE);
         CHECK(!flow->order_key);
@@ -60,11 +60,11 @@ TEST(a_rate_is_so_many_a_second_or_an_hour)
         cel_auto(bridge_config) *slow = parse_good(ROUTE("rate: {per_hour: 12}"));
         cel_auto(bridge_config) *held = parse_good(ROUTE("rate: {per_hour: 12}, hold_max: 1s"));
 
-        CHECK(fast->routes[0].flow.rate_per_second == 50);
-        CHECK_INT(fast->routes[0].hold_ms_max, 60 * 1000);
-        CHECK_INT(slow->routes[0].flow.rate_per_second * 3600, 12);
-        CHECK_INT(slow->routes[0].hold_ms_max, 10 * 60 * 1000);
-        CHECK_INT(held->routes[0].hold_ms_max, 1000);
+        CHECK(fast->routes[0]->flow.rate_per_second == 50);
+        CHECK_INT(fast->routes[0]->hold_ms_max, 60 * 1000);
+        CHECK_INT(slow->routes[0]->flow.rate_per_second * 3600, 12);
+        CHECK_INT(slow->routes[0]->hold_ms_max, 10 * 60 * 1000);
+        CHECK_INT(held->routes[0]->hold_ms_max, 1000);
         check_bad(ROUTE("rate: {per_second: 1, per_hour: 1}"),
                   "f:3:33: \"rate\" has both per_second and per_hour, leave one out\n");
 }
@@ -74,23 +74,23 @@ TEST(a_route_has_an_order_by_key_or_by_queue)
         cel_auto(bridge_config) *by_key = parse_good(
                 ROUTE("order: key, order_key: '{json:/payload/id}', order_block_max: 1m, lane_depth: 7"));
         cel_auto(bridge_config) *by_queue = parse_good(ROUTE("order: queue, on_block: stop"));
-        const bridge_flow_config *flow = &by_key->routes[0].flow;
+        const bridge_flow_config *flow = &by_key->routes[0]->flow;
 
         CHECK_INT(flow->order, BRIDGE_ORDER_KEY);
         CHECK(flow->order_key != NULL);
         CHECK_INT(flow->block_ms_max, 60 * 1000);
         CHECK_INT(flow->lane_depth, 7);
         CHECK_INT(flow->on_block, BRIDGE_BLOCK_DEAD_LETTER);
-        CHECK_INT(by_queue->routes[0].flow.order, BRIDGE_ORDER_QUEUE);
-        CHECK_INT(by_queue->routes[0].flow.on_block, BRIDGE_BLOCK_STOP);
+        CHECK_INT(by_queue->routes[0]->flow.order, BRIDGE_ORDER_QUEUE);
+        CHECK_INT(by_queue->routes[0]->flow.on_block, BRIDGE_BLOCK_STOP);
 }
 
 TEST(what_stops_its_route_is_not_given_up)
 {
         cel_auto(bridge_config) *config = parse_good(ROUTE("order: queue, on_block: stop"));
 
-        CHECK_INT(config->routes[0].attempts_max, UINT_MAX);
-        CHECK(config->routes[0].age_ms_max > INT64_C(1000) * 365 * 24 * 3600 * 1000);
+        CHECK_INT(config->routes[0]->attempts_max, UINT_MAX);
+        CHECK(config->routes[0]->age_ms_max > INT64_C(1000) * 365 * 24 * 3600 * 1000);
         check_bad(ROUTE("order: queue, on_block: stop, max_attempts: 3"),
                   "f:3:45: \"max_attempts\" means nothing with \"on_block: stop\", which gives no event up, "
                   "leave it out\n");
@@ -105,7 +105,7 @@ TEST(only_a_pool_can_have_a_single_active_consumer)
                 "{notifications:\n{single_active_consumer: true}}}]\n";
         cel_auto(bridge_config) *config = parse_good(with);
 
-        CHECK(config->routes[0].from.single_active_consumer);
+        CHECK(config->routes[0]->from.single_active_consumer);
         check_bad(without, "f:3:26: \"single_active_consumer\" needs a \"pool\": senders declare the shared "
                            "queues without it\n");
 }

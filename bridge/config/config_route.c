@@ -372,16 +372,14 @@ static bool check_pair(bridge_decoder *d, bridge_route_config *earlier, bridge_r
 static void check_route(bridge_decoder *d, bridge_config *config, const bridge_rivals *rivals,
                         bridge_route_config *route, const bridge_yaml_node *node)
 {
-        const bridge_route_config *earlier = NULL;
-
         check_waits(d, route, node);
         bridge_check_target(d, &route->to, bridge_yaml_get(node, "to"));
         check_breaker(d, route, node);
         check_priority_globs(d, route, node);
         if (!check_dead_letter(d, route, route, node))
                 return;
-        while ((earlier = bridge_rivals_next(rivals, route, earlier)))
-                if (!check_pair(d, &config->routes[earlier - config->routes], route, node))
+        for (size_t i = 0; (i = bridge_rivals_next(rivals, route, i)) < rivals->n; i++)
+                if (!check_pair(d, config->routes[i], route, node))
                         return; /* one quarrel is enough */
 }
 
@@ -391,6 +389,7 @@ static void check_route(bridge_decoder *d, bridge_config *config, const bridge_r
 static void route_init(bridge_decoder *d, bridge_route_config *route)
 {
         *route = (bridge_route_config){
+                .memory = d->memory,
                 .to.timeout_ms = 30 * SECOND,
                 .concurrency = 16,
                 .attempts_max = 12,
@@ -473,18 +472,19 @@ static bool read_route(bridge_decoder *d, const bridge_yaml_node *node, bridge_c
 void bridge_read_route(bridge_decoder *d, const bridge_yaml_node *node, bridge_config *config,
                        bridge_rivals *rivals)
 {
-        bridge_route_config *route = &config->routes[config->routes_n];
-        bridge_memory memory = {0}, *whole = d->memory;
+        bridge_memory *whole = d->memory;
 
         if (!bridge_check_kind(d, "each item of \"routes\"", node, BRIDGE_YAML_MAP))
                 return;
-        d->memory = &memory;
-        bool is_good = read_route(d, node, config, rivals, route);
+        d->memory = bridge_memory_new();
+        d->out_of_memory |= !d->memory;
+        bridge_route_config *route =
+                d->memory && bridge_own(d, bridge_memory_ref(config->common), bridge_memory_unref)
+                        ? bridge_new(d, 1, sizeof(*route))
+                        : NULL;
+        if (route && read_route(d, node, config, rivals, route))
+                config->routes[config->routes_n++] = route;
+        else
+                bridge_memory_unref(d->memory);
         d->memory = whole;
-        if (is_good) {
-                route->memory = memory;
-                config->routes_n++;
-        } else {
-                bridge_memory_fini(&memory);
-        }
 }

@@ -48,7 +48,7 @@ static const bridge_source_config *accept(world *w, const char *from)
 {
         parse(w, from, NULL);
         CHECK_STR(w->errors, "");
-        return &w->config->routes[0].from;
+        return &w->config->routes[0]->from;
 }
 
 TEST(a_route_can_take_from_a_queue_that_is_there)
@@ -144,12 +144,12 @@ TEST(a_route_can_serve_a_topic_and_each_method_has_a_url)
         CHECK_STR(from->failures.all[0].class_name, "NotFound");
         CHECK_STR(from->failures.all[1].module, "");
         CHECK_STR(from->failures.all[1].class_name, "Gone");
-        CHECK(w.config->routes[0].to.url_template);
-        CHECK_STR(w.config->routes[0].to.url, "http://h/");
-        CHECK(w.config->routes[0].verdicts.reject_ambiguous);
+        CHECK(w.config->routes[0]->to.url_template);
+        CHECK_STR(w.config->routes[0]->to.url, "http://h/");
+        CHECK(w.config->routes[0]->verdicts.reject_ambiguous);
         from = accept(&w, "from: {rpc: {topic: compute, server: b}}\n  on_ambiguous: retry");
         CHECK(!from->name_space && !from->version && !from->ack_after_reply);
-        CHECK(!w.config->routes[0].verdicts.reject_ambiguous);
+        CHECK(!w.config->routes[0]->verdicts.reject_ambiguous);
         bridge_config_free(w.config);
 }
 
@@ -166,9 +166,9 @@ TEST(a_queue_can_be_answered)
         world w = {0};
 
         CHECK(accept(&w, "from: {queue: q, reply: true}")->reply);
-        CHECK(w.config->routes[0].verdicts.reject_ambiguous);
+        CHECK(w.config->routes[0]->verdicts.reject_ambiguous);
         CHECK(!accept(&w, "from: {queue: q}")->reply);
-        CHECK(!w.config->routes[0].verdicts.reject_ambiguous);
+        CHECK(!w.config->routes[0]->verdicts.reject_ambiguous);
         bridge_config_free(w.config);
         check_refused("from: {notifications: {}, reply: true}", NULL,
                       "f:5:36: \"reply\" is for \"queue\" and \"binding\", leave it out\n");

@@ -107,7 +107,7 @@ TEST(every_key_arrives_in_its_member)
         CHECK_STR(f.config->transport, "rabbit://guest:guest@127.0.0.1:5672/");
         CHECK_INT(f.config->drain_ms, 10000);
         CHECK_INT(f.config->routes_n, 1);
-        route = &f.config->routes[0];
+        route = f.config->routes[0];
         CHECK_STR(route->name, "instances");
         CHECK_STR(route->from.exchange, "nova");
         CHECK_STR(route->from.topics[1], "versioned");
@@ -149,7 +149,7 @@ TEST(defaults_fill_what_is_left_out_and_pass_every_check)
 
         fixture_parse(&f, TO("{url: 'https://[::1]:8443/x?y=z'}"));
         CHECK_STR(f.lines, "");
-        route = &f.config->routes[0];
+        route = f.config->routes[0];
         CHECK_INT(f.config->drain_ms, 30000);
         CHECK_STR(route->from.exchange, "openstack");
         CHECK_STR(route->from.topics[0], "notifications");
@@ -241,7 +241,7 @@ TEST(verdicts_can_be_changed_by_profile_and_by_status)
 
         fixture_parse(&f, ROUTE("profile: knative, status: {404: reject, '409': ok, 5xx: retry}"));
         CHECK_STR(f.lines, "");
-        verdicts = &f.config->routes[0].verdicts;
+        verdicts = &f.config->routes[0]->verdicts;
         CHECK_STR(verdicts->profile, "knative");
         CHECK_INT(verdicts->rules_n, 3);
         CHECK_INT(bridge_verdict_of_status(verdicts, 404).class, BRIDGE_REJECT);
@@ -611,8 +611,8 @@ TEST(match_may_be_a_list_of_conditions)
         fixture_parse(&f,
                       ROUTE("match: [event_type glob a.*, json:/payload/n gt 5], on_unmatched: dead_letter"));
         CHECK_STR(f.lines, "");
-        CHECK_INT(f.config->routes[0].match.conditions_n, 2);
-        CHECK_INT(f.config->routes[0].on_unmatched, BRIDGE_UNMATCHED_DEAD_LETTER);
+        CHECK_INT(f.config->routes[0]->match.conditions_n, 2);
+        CHECK_INT(f.config->routes[0]->on_unmatched, BRIDGE_UNMATCHED_DEAD_LETTER);
         fixture_free(&f);
 }
 
@@ -734,12 +734,12 @@ TEST(a_schedule_has_all_the_waits_and_one_attempt_more)
         CHECK_REFUSED(snippets);
         fixture_parse(&f, ROUTE("backoff: {schedule: [5s, 5m, 24h]}"));
         CHECK_STR(f.lines, "");
-        CHECK_INT(f.config->routes[0].schedule.n, 3);
-        CHECK_INT(f.config->routes[0].schedule.ms[1], 300000);
-        CHECK_INT(f.config->routes[0].attempts_max, 4);
+        CHECK_INT(f.config->routes[0]->schedule.n, 3);
+        CHECK_INT(f.config->routes[0]->schedule.ms[1], 300000);
+        CHECK_INT(f.config->routes[0]->attempts_max, 4);
         fixture_free(&f);
         fixture_parse(&f, ROUTE("max_attempts: 9, backoff: {schedule: [5s]}"));
-        CHECK_INT(f.config->routes[0].attempts_max, 9);
+        CHECK_INT(f.config->routes[0]->attempts_max, 9);
         fixture_free(&f);
 }
 
@@ -897,7 +897,7 @@ TEST(a_file_is_read_and_named_in_its_errors)
         CHECK(fd >= 0);
         CHECK_INT(write(fd, whole, sizeof(whole) - 1), sizeof(whole) - 1);
         CHECK_INT(bridge_config_load(path, on_error, &f, &f.config), 0);
-        CHECK_STR(f.config->routes[0].name, "instances");
+        CHECK_STR(f.config->routes[0]->name, "instances");
         fixture_free(&f);
         CHECK_INT(write(fd, "drain: x\n", 9), 9);
         close(fd);
@@ -932,9 +932,9 @@ TEST(routes_with_the_same_source_share_it)
         fixture_parse(&f, TWO("name: a, from: {notifications: {topics: [x], pool: p}}",
                               "name: b, from: {notifications: {pool: p, topics: [x]}}") /* in another order */
                       "- {name: c, from: {queue: q}, to: {url: 'http://h/'}}\n");
-        CHECK(f.config->routes[0].from.shared && f.config->routes[1].from.shared);
-        CHECK(f.config->routes[0].from.fingerprint == f.config->routes[1].from.fingerprint);
-        CHECK(!f.config->routes[2].from.shared);
+        CHECK(f.config->routes[0]->from.shared && f.config->routes[1]->from.shared);
+        CHECK(f.config->routes[0]->from.fingerprint == f.config->routes[1]->from.fingerprint);
+        CHECK(!f.config->routes[2]->from.shared);
         fixture_free(&f);
 }
 
@@ -960,20 +960,15 @@ TEST(routes_that_change_keep_no_others_in_memory)
         static const char text[] = TRANSPORT "routes:\n"
                                              "- {name: a, from: {queue: a}, to: {url: 'http://h/'}}\n"
                                              "- {name: b, from: {queue: b}, to: {url: 'http://h/'}}\n";
-        bridge_config *before = NULL, *config = NULL, *own = NULL;
+        bridge_config *config = NULL;
 
-        CHECK_INT(bridge_config_parse("f", text, strlen(text), NULL, NULL, &before), 0);
         CHECK_INT(bridge_config_parse("f", text, strlen(text), NULL, NULL, &config), 0);
-        CHECK_INT(
-                bridge_config_split(config, (const bridge_route_config *[]){&before->routes[0], NULL}, &own),
-                0);
-        CHECK(config->routes[0].name == before->routes[0].name);
-        CHECK(config->routes[1].name == own->routes[0].name);
-        CHECK_INT(own->routes_n, 1);
-        CHECK(own->routes[0].from.transport == own->transports.all);
+        const bridge_route_config *kept = config->routes[1];
+        const bridge_memory *common = config->common;
+        bridge_memory_ref(kept->memory);
         bridge_config_free(config);
-        bridge_config_free(before);
-        CHECK_STR(own->routes[0].name, "b");
-        CHECK_STR(own->transport, own->transports.all->brokers->url);
-        bridge_config_free(own);
+        CHECK_INT(common->refs, 1); /* the other route is gone */
+        CHECK_STR(kept->name, "b");
+        CHECK_STR(kept->from.transport->name, "default");
+        bridge_memory_unref(kept->memory);
 }

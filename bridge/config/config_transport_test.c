@@ -37,13 +37,13 @@ TEST(a_route_takes_its_events_from_the_transport_that_it_names)
                         ROUTE("three", "transport: events, from: {queue: q}"),
                 "");
 
-        CHECK_STR(config->routes[0].from.transport->name, "default");
-        CHECK_INT(config->routes[0].from.transport->brokers_n, 1);
-        CHECK_STR(config->routes[0].from.transport->brokers[0].name, "default");
-        CHECK_STR(config->routes[1].from.transport->brokers[0].url, "rabbit://c/nova");
-        CHECK_INT(config->routes[2].from.transport->brokers_n, 2);
-        CHECK_STR(config->routes[2].from.transport->brokers[1].url, "rabbit://e/");
-        CHECK_STR(config->routes[2].from.transport->brokers[1].name, "events/2");
+        CHECK_STR(config->routes[0]->from.transport->name, "default");
+        CHECK_INT(config->routes[0]->from.transport->brokers_n, 1);
+        CHECK_STR(config->routes[0]->from.transport->brokers[0].name, "default");
+        CHECK_STR(config->routes[1]->from.transport->brokers[0].url, "rabbit://c/nova");
+        CHECK_INT(config->routes[2]->from.transport->brokers_n, 2);
+        CHECK_STR(config->routes[2]->from.transport->brokers[1].url, "rabbit://e/");
+        CHECK_STR(config->routes[2]->from.transport->brokers[1].name, "events/2");
 }
 
 TEST(a_route_is_another_one_when_its_transport_is)
@@ -57,8 +57,8 @@ TEST(a_route_is_another_one_when_its_transport_is)
         snprintf(after, sizeof(after), form, "rabbit://c/");
         cel_auto(bridge_config) *old = parse(before, ""), *new = parse(after, "");
         CHECK(!bridge_fingerprints_differ(&old->fixed, &new->fixed));
-        CHECK(old->routes[0].fingerprint == new->routes[0].fingerprint);
-        CHECK(old->routes[1].fingerprint != new->routes[1].fingerprint);
+        CHECK(old->routes[0]->fingerprint == new->routes[0]->fingerprint);
+        CHECK(old->routes[1]->fingerprint != new->routes[1]->fingerprint);
 }
 
 TEST(routes_quarrel_about_a_queue_of_one_broker_only)

@@ -35,7 +35,7 @@ bool bridge_deletes_unasked(const bridge_route_config *route)
 void bridge_judge_match(const bridge_config *config, bridge_findings *findings)
 {
         for (size_t i = 0; i < config->routes_n; i++) {
-                const bridge_route_config *route = &config->routes[i];
+                const bridge_route_config *route = config->routes[i];
 
                 if (bridge_deletes_unasked(route))
                         bridge_find(

@@ -31,7 +31,7 @@ TEST(globs_may_be_a_text_with_commas)
 {
         cel_auto(bridge_config) *config =
                 parse("{notifications: {}}", "match: {event_type: 'compute.*, volume.*'}");
-        const bridge_match_config *match = &config->routes[0].match;
+        const bridge_match_config *match = &config->routes[0]->match;
 
         CHECK(bridge_match(match, "volume.create", "", ""));
         CHECK(bridge_match(match, "compute.x, volume.y", "", ""));
@@ -47,7 +47,7 @@ TEST(each_glob_of_a_long_text_counts)
         strcat(more, ",b'}");
         cel_auto(bridge_config) *config = parse("{notifications: {}}", more);
 
-        CHECK(bridge_match(&config->routes[0].match, "b", "", ""));
+        CHECK(bridge_match(&config->routes[0]->match, "b", "", ""));
 }
 
 TEST(words_count_however_they_are_typed)
@@ -56,7 +56,7 @@ TEST(words_count_however_they_are_typed)
                 parse("{notifications: {topics: n, priorities: [Error, INFO, info]}}",
                       "profile: Any-Non-2xx, status: {4XX: Reject}, on_unmatched: dead-letter, order: QUEUE, "
                       "hold_max: 1 min");
-        const bridge_route_config *route = &config->routes[0];
+        const bridge_route_config *route = config->routes[0];
 
         CHECK_STR(route->from.topics[0], "n");
         CHECK_STR(route->from.priorities[0], "error");
@@ -87,6 +87,6 @@ TEST(what_is_deleted_from_a_queue_of_others_is_known_to_be_unasked)
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
                 cel_auto(bridge_config) *config = parse(cases[i].from, cases[i].more);
 
-                CHECK_INT(bridge_deletes_unasked(&config->routes[0]), cases[i].unasked);
+                CHECK_INT(bridge_deletes_unasked(config->routes[0]), cases[i].unasked);
         }
 }

@@ -17,7 +17,8 @@ typedef enum role {
 /* A route that has such a role. */
 typedef struct claim {
         const bridge_route_config *route; /* borrowed */
-        struct claim *next;               /* owned; of an earlier route */
+        size_t number;
+        struct claim *next; /* owned; of an earlier route */
 } claim;
 
 typedef struct key {
@@ -32,14 +33,14 @@ static key key_of(role as, const char *name)
         return k;
 }
 
-static int add(bridge_rivals *rivals, role as, const char *name, const bridge_route_config *route)
+static int add_claim(bridge_rivals *rivals, role as, const char *name, const bridge_route_config *route)
 {
         void **place = bridge_names_at(&rivals->names, key_of(as, name).text);
         claim *c = place ? calloc(1, sizeof(*c)) : NULL;
 
         if (!c)
                 return CEL_ENOMEM;
-        *c = (claim){.route = route, .next = *place};
+        *c = (claim){.route = route, .number = rivals->n, .next = *place};
         *place = c;
         return 0;
 }
@@ -57,46 +58,47 @@ static int add_source(const char *queue, void *arg)
 
         while (c && c->route->from.fingerprint != a->route->from.fingerprint)
                 c = c->next;
-        return c ? 0 : add(a->rivals, TAKES, queue, a->route);
+        return c ? 0 : add_claim(a->rivals, TAKES, queue, a->route);
 }
 
 int bridge_rivals_add(bridge_rivals *rivals, const bridge_route_config *route)
 {
-        int r = add(rivals, CALLED, route->name, route);
+        int r = add_claim(rivals, CALLED, route->name, route);
 
         if (r >= 0)
-                r = add(rivals, PUTS, route->dead_letter_queue, route);
-        return r < 0 ? r : bridge_source_each_queue(&route->from, add_source, &(adding){rivals, route});
+                r = add_claim(rivals, PUTS, route->dead_letter_queue, route);
+        if (r >= 0)
+                r = bridge_source_each_queue(&route->from, add_source, &(adding){rivals, route});
+        rivals->n++;
+        return r;
 }
 
 typedef struct search {
         const bridge_rivals *rivals;
-        const bridge_route_config *after, *found;
+        size_t first, found;
 } search;
 
 /* The later ones come first in the list. */
-static void look(search *s, role as, const char *name)
+static void find_claim(search *s, role as, const char *name)
 {
         for (const claim *c = bridge_names_get(&s->rivals->names, key_of(as, name).text);
-             c && (!s->after || c->route > s->after); c = c->next)
-                if (!s->found || c->route < s->found)
-                        s->found = c->route;
+             c && c->number >= s->first; c = c->next)
+                s->found = c->number < s->found ? c->number : s->found;
 }
 
 static int look_at_source(const char *queue, void *arg)
 {
-        look(arg, TAKES, queue);
-        look(arg, PUTS, queue);
+        find_claim(arg, TAKES, queue);
+        find_claim(arg, PUTS, queue);
         return 0;
 }
 
-const bridge_route_config *bridge_rivals_next(const bridge_rivals *rivals, const bridge_route_config *route,
-                                              const bridge_route_config *after)
+size_t bridge_rivals_next(const bridge_rivals *rivals, const bridge_route_config *route, size_t first)
 {
-        search s = {.rivals = rivals, .after = after};
+        search s = {.rivals = rivals, .first = first, .found = rivals->n};
 
-        look(&s, CALLED, route->name);
-        look(&s, TAKES, route->dead_letter_queue);
+        find_claim(&s, CALLED, route->name);
+        find_claim(&s, TAKES, route->dead_letter_queue);
         bridge_source_each_queue(&route->from, look_at_source, &s);
         return s.found;
 }

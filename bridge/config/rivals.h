@@ -10,15 +10,15 @@
 
 typedef struct bridge_rivals {
         bridge_names names;
+        size_t n; /* routes */
 } bridge_rivals;
 
-/* From now on `route` may be in the way of others. It is borrowed, and lies behind those that were added before it in one array.
+/* From now on `route` may be in the way of others. It is borrowed, and gets the next number, from 0 on.
  * Errors: CEL_ENOMEM. */
 int bridge_rivals_add(bridge_rivals *rivals, const bridge_route_config *route);
 
-/* The first one behind `after`, in the array, that may be in the way of `route`; NULL: there is none. `after` may be NULL. */
-const bridge_route_config *bridge_rivals_next(const bridge_rivals *rivals, const bridge_route_config *route,
-                                              const bridge_route_config *after);
+/* The number of the first one from `first` on that may be in the way of `route`; rivals->n: there is none. */
+size_t bridge_rivals_next(const bridge_rivals *rivals, const bridge_route_config *route, size_t first);
 
 void bridge_rivals_fini(bridge_rivals *rivals);
 

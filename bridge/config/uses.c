@@ -95,8 +95,8 @@ int bridge_uses_init(bridge_uses *uses, const bridge_config *config, const char 
 
         *uses = (bridge_uses){0};
         for (size_t i = 0; config && i < config->routes_n && r >= 0; i++)
-                if (!broker || bridge_transport_has(config->routes[i].from.transport, broker))
-                        r = add_route(uses, &config->park, &config->routes[i]);
+                if (!broker || bridge_transport_has(config->routes[i]->from.transport, broker))
+                        r = add_route(uses, &config->park, config->routes[i]);
         for (size_t i = 0; config && i < config->entries_n && r >= 0; i++)
                 if (config->entries[i].queue &&
                     (!broker || bridge_transport_has(config->entries[i].transport, broker)))

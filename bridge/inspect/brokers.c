@@ -11,7 +11,7 @@ static size_t count_routes(const bridge_config *config, const bridge_broker_conf
         size_t n = 0;
 
         for (size_t i = 0; i < config->routes_n; i++)
-                n += bridge_transport_has(config->routes[i].from.transport, broker->written);
+                n += bridge_transport_has(config->routes[i]->from.transport, broker->written);
         for (size_t i = 0; i < config->entries_n; i++)
                 n += bridge_transport_has(config->entries[i].transport, broker->written);
         return n;
@@ -67,7 +67,7 @@ int bridge_part_init(bridge_part *ret_part, const bridge_config *config, size_t 
                 return CEL_ENOMEM;
         }
         for (size_t r = 0; r < config->routes_n; r++)
-                if (bridge_transport_has(config->routes[r].from.transport, broker->written))
+                if (bridge_transport_has(config->routes[r]->from.transport, broker->written))
                         ret_part->config.routes[ret_part->config.routes_n++] = config->routes[r];
         for (size_t e = 0; e < config->entries_n; e++)
                 if (bridge_transport_has(config->entries[e].transport, broker->written))
@@ -96,7 +96,7 @@ static int connect(cel_ctx *ctx, const char *url, cel_transport **ret_transport)
 static bool has_route(const bridge_config *config, const char *name)
 {
         for (size_t i = 0; i < config->routes_n; i++)
-                if (!name || strcmp(config->routes[i].name, name) == 0)
+                if (!name || strcmp(config->routes[i]->name, name) == 0)
                         return true;
         return false;
 }

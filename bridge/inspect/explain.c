@@ -491,7 +491,7 @@ int bridge_explain(const bridge_config *config, const cel_message *message, cons
         int sent = 0;
 
         for (size_t i = 0; i < config->routes_n; i++) {
-                const bridge_route_config *route = &config->routes[i];
+                const bridge_route_config *route = config->routes[i];
                 cel_auto_free char *text = NULL;
                 json_auto_t *request = NULL;
                 bridge_question question = *asked;

@@ -226,7 +226,7 @@ static int look_at_needs(cel_ctx *ctx, bridge_looking *l)
         if (!l->transport || !l->config)
                 return 0;
         for (size_t i = 0; i < l->config->routes_n && r >= 0 && !l->findings->is_broker_away; i++) {
-                const bridge_route_config *route = &l->config->routes[i];
+                const bridge_route_config *route = l->config->routes[i];
 
                 snprintf(what, sizeof(what), "route \"%.256s\"", route->name);
                 r = tell_failure(ctx, l, what, look_at_route(ctx, l, &sources, route));

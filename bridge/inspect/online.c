@@ -129,9 +129,9 @@ static int look_at_apis(cel_ctx *ctx, void *arg)
                 size_t i = look->next++;
                 finding found = {.line = ""};
 
-                literal_part(look->config->routes[i].to.url, url);
+                literal_part(look->config->routes[i]->to.url, url);
                 look_at_api(ctx, &(bridge_findings){.on_finding = keep, .arg = &found},
-                            &look->config->routes[i], url);
+                            look->config->routes[i], url);
                 while (look->told < i && r >= 0)
                         r = cel_event_wait(ctx, look->turn);
                 if (*found.line) /* else it was canceled */

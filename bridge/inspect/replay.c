@@ -436,7 +436,7 @@ static int run_round(cel_ctx *ctx, replay *p, const bridge_route_config *route)
 static bool came_before(const bridge_config *config, size_t i)
 {
         for (size_t j = 0; j < i; j++)
-                if (strcmp(config->routes[j].dead_letter_queue, config->routes[i].dead_letter_queue) == 0)
+                if (strcmp(config->routes[j]->dead_letter_queue, config->routes[i]->dead_letter_queue) == 0)
                         return true;
         return false;
 }
@@ -446,7 +446,7 @@ static bool is_asked_for(const replay *p, const bridge_config *config, size_t i)
 {
         const char *only = p->options->filter.route;
 
-        return only ? strcmp(only, config->routes[i].name) == 0 : !came_before(config, i);
+        return only ? strcmp(only, config->routes[i]->name) == 0 : !came_before(config, i);
 }
 
 /* Which routes' queues have dead letters? Most of thousands have none, and to wait for some would take two seconds each. Returns whether all
@@ -460,7 +460,7 @@ static bool find_letters(cel_ctx *ctx, replay *p, const bridge_config *config, b
 
                 if (has[i] || !is_asked_for(p, config, i))
                         continue;
-                int r = cel_transport_inspect_queue(ctx, p->transport, config->routes[i].dead_letter_queue,
+                int r = cel_transport_inspect_queue(ctx, p->transport, config->routes[i]->dead_letter_queue,
                                                     &queue);
                 p->totals->found += queue.messages;
                 has[i] = r < 0 || queue.messages > 0; /* if it is not there, opening it will say so */
@@ -481,7 +481,7 @@ static int run_rounds(cel_ctx *ctx, replay *p, const bridge_config *config)
                 find_letters(ctx, p, config, has_letters);
         for (size_t i = 0; i < config->routes_n && r >= 0 && p->totals->end == BRIDGE_REPLAY_DONE; i++)
                 if (has_letters[i])
-                        r = run_round(ctx, p, &config->routes[i]);
+                        r = run_round(ctx, p, config->routes[i]);
         return r;
 }
 

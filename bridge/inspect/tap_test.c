@@ -20,7 +20,7 @@ static int address(const char *from, const char *asked, const char *priority, br
         snprintf(yaml, sizeof(yaml),
                  "transport: rabbit://h/\nroutes: [{name: a, from: {%s}, to: {url: 'http://h/'}}]\n", from);
         CHECK_INT(bridge_config_parse("f", yaml, strlen(yaml), on_error, NULL, &config), 0);
-        int r = bridge_address_of(&config->routes[0], asked, priority, ret, why, 256);
+        int r = bridge_address_of(config->routes[0], asked, priority, ret, why, 256);
         if (r >= 0) { /* which is the configuration's */
                 static char exchange[64];
 

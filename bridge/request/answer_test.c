@@ -115,7 +115,7 @@ static void check_body(const char *answer, const char *body, bridge_class class,
                  "answer: %s}]}",
                  answer);
         CHECK_INT(bridge_config_parse("f", text, strlen(text), NULL, NULL, &config), 0);
-        w.config.verdicts = config->routes[0].verdicts;
+        w.config.verdicts = config->routes[0]->verdicts;
         judge(&w, 200, "", body);
         CHECK_INT(w.outcome.verdict.class, class);
         CHECK_STR(w.attempts.error, error);

@@ -33,7 +33,7 @@ static int find_key(const char *headers, const cel_message *message, const char 
         CHECK_INT(bridge_config_parse("f", yaml, strlen(yaml), on_error, NULL, &config), 0);
         CHECK_INT(cel_notification_decode(message, true, why, sizeof(why), &came), 0);
         CHECK_INT(bridge_message_init(&plain, cel_decoded_notification_get(came)), 0);
-        int r = bridge_event_key(&config->routes[0],
+        int r = bridge_event_key(config->routes[0],
                                  &(bridge_event){.notification = &plain.form, .message = &plain, .key = had},
                                  key, why);
         bridge_message_fini(&plain);

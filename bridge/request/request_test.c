@@ -70,7 +70,7 @@ static void world_init(world *w, const char *to)
 
 static int make(world *w)
 {
-        const bridge_route_config *route = &w->config->routes[0];
+        const bridge_route_config *route = w->config->routes[0];
         bridge_event event = {.notification = &w->event,
                               .route = route->name,
                               .keeps_tokens = route->to.context,

@@ -36,7 +36,7 @@ static void check_transform_of(const char *yaml, const char *text, const char *e
                  "'http://h/', transform: {%s}}}]\n",
                  yaml);
         CHECK_INT(bridge_config_parse("f", whole, strlen(whole), on_error, NULL, &config), 0);
-        int r = bridge_transform_write(&config->routes[0].to.transform, &event, why, &made);
+        int r = bridge_transform_write(&config->routes[0]->to.transform, &event, why, &made);
         json_t *before = NULL;
 
         if (*expected == '!') {

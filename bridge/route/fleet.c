@@ -37,7 +37,7 @@ enum {
 
 /* --- From one configuration to the next ------------------------------------------------------- */
 
-static bridge_route *find(const bridge_fleet *fleet, const char *name)
+static bridge_route *route_named(const bridge_fleet *fleet, const char *name)
 {
         return bridge_names_get(&fleet->by_name, name);
 }
@@ -49,7 +49,7 @@ bridge_route *bridge_fleet_find(const bridge_fleet *fleet, const char *name, siz
         if (name_bytes >= sizeof(text))
                 return NULL;
         snprintf(text, sizeof(text), "%.*s", (int)name_bytes, name);
-        return find(fleet, text);
+        return route_named(fleet, text);
 }
 
 static int name_all(bridge_names *names, bridge_route *const *routes, size_t n)
@@ -64,20 +64,9 @@ static int name_all(bridge_names *names, bridge_route *const *routes, size_t n)
         return 0;
 }
 
-static bool is_new(const bridge_route *route, const bridge_generation *generation)
-{
-        return route->generation == (generation->fresh ? generation->fresh : generation);
-}
-
 static bool has_order(const bridge_route_config *config)
 {
         return config->flow.order != BRIDGE_ORDER_NONE;
-}
-
-static void want_brokers(const bridge_route *route)
-{
-        for (size_t i = 0; i < route->source.inlets_n; i++)
-                route->source.inlets[i].broker->wanted = true;
 }
 
 /* Is there one broker for all of them? */
@@ -90,63 +79,36 @@ static bool have_one_broker(bridge_route *const *routes, size_t n)
         return true;
 }
 
-/* Does the route go on as it is? */
-static bool goes_on(const bridge_route *old, const bridge_route_config *config)
-{
-        return old && old->config->fingerprint == config->fingerprint && !bridge_route_refusal(old);
-}
-
-/* Have the new routes of `generation` belong to another one, which does not hold on to the others. */
-static int split(const bridge_fleet *fleet, bridge_generation *generation)
-{
-        bridge_config *config = generation->config, *fresh;
-        const bridge_route_config **same = calloc(config->routes_n, sizeof(*same));
-
-        if (!same)
-                return CEL_ENOMEM;
-        for (size_t i = 0; i < config->routes_n; i++) {
-                const bridge_route *old = find(fleet, config->routes[i].name);
-
-                if (goes_on(old, &config->routes[i]))
-                        same[i] = old->config;
-        }
-        int r = bridge_config_split(config, same, &fresh);
-        free((void *)same);
-        if (r < 0)
-                return r;
-        generation->fresh = bridge_generation_new(generation->number, fresh);
-        return generation->fresh ? 0 : CEL_ENOMEM;
-}
-
 /* The routes that `generation` is to have, in its order: old ones that are as it wants them, and new ones. */
-static int plan(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *generation, bridge_route **routes,
-                bridge_changes *changes)
+static int plan_routes(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *generation,
+                       bridge_route **routes, bridge_changes *changes)
 {
         const bridge_config *config = generation->config;
-        bool is_first = fleet->routes_n == 0;
-        int r = is_first ? 0 : split(fleet, generation);
-        bridge_generation *fresh = is_first ? generation : generation->fresh;
         bridge_names retired = {0};
+        int r = bridge_retired_by_name(fleet, &retired);
 
         for (bridge_broker *broker = fleet->brokers; broker; broker = broker->next)
                 broker->wanted = false;
-        if (r >= 0)
-                r = bridge_retired_by_name(fleet, &retired);
-        for (size_t i = 0, next = 0; i < config->routes_n && r >= 0; i++) {
-                bridge_route *old = find(fleet, config->routes[i].name);
+        for (size_t i = 0; i < config->routes_n && r >= 0; i++) {
+                bridge_route *old = route_named(fleet, config->routes[i]->name);
 
-                if (goes_on(old, &config->routes[i])) {
+                if (old && old->config->fingerprint == config->routes[i]->fingerprint &&
+                    !bridge_route_refusal(old)) {
                         routes[i] = old;
-                        want_brokers(old);
+                        for (size_t j = 0; j < old->source.inlets_n; j++)
+                                old->source.inlets[j].broker->wanted = true;
+                        bridge_memory_unref(config->routes[i]->memory); /* one copy of it is enough */
+                        config->routes[i] = (bridge_route_config *)old->config;
+                        bridge_memory_ref(old->config->memory);
                         changes->same++;
                         continue;
                 }
-                r = bridge_route_new(ctx, fleet, fresh, &fresh->config->routes[next++], &routes[i]);
+                r = bridge_route_new(ctx, fleet, generation->number, config->routes[i], &routes[i]);
                 if (r < 0)
                         break;
-                const bridge_route *before = old ? old : bridge_names_get(&retired, config->routes[i].name);
-                if (before && !config->routes[i].from.shared &&
-                    (has_order(before->config) || has_order(&config->routes[i])))
+                const bridge_route *before = old ? old : bridge_names_get(&retired, config->routes[i]->name);
+                if (before && !config->routes[i]->from.shared &&
+                    (has_order(before->config) || has_order(config->routes[i])))
                         routes[i]->source.after = cel_future_ref(before->ended);
                 *(old ? &changes->changed : &changes->added) += 1;
         }
@@ -167,15 +129,18 @@ static bool may_stay(const bridge_route *old, const bridge_generation *generatio
                      const bridge_rivals *rivals)
 {
         const bridge_source_config *from = &old->config->from;
-        const bridge_route_config *refused = &generation->config->routes[i], *other = NULL;
+        const bridge_route_config *refused = generation->config->routes[i];
         char queue[512];
 
         if (from->shared && !share_source(from, &refused->from))
                 return false;
-        while ((other = bridge_rivals_next(rivals, old->config, other)))
+        for (size_t n = 0; (n = bridge_rivals_next(rivals, old->config, n)) < rivals->n; n++) {
+                const bridge_route_config *other = generation->config->routes[n];
+
                 if ((other != refused || refused->from.shared) && !share_source(from, &other->from) &&
                     bridge_sources_share(from, &other->from, queue, sizeof(queue)))
                         return false;
+        }
         return !bridge_route_refusal(old);
 }
 
@@ -188,11 +153,11 @@ static int settle_refused(cel_ctx *ctx, const bridge_fleet *fleet, const bridge_
         int r = 0;
 
         for (size_t i = 0; i < config->routes_n && r >= 0; i++)
-                r = bridge_rivals_add(&rivals, &config->routes[i]);
+                r = bridge_rivals_add(&rivals, config->routes[i]);
         for (size_t i = 0; i < config->routes_n && r >= 0; i++) {
-                bridge_route *route = routes[i], *old = find(fleet, route->config->name);
+                bridge_route *route = routes[i], *old = route_named(fleet, route->config->name);
 
-                if (!is_new(route, generation) || !bridge_route_refusal(route))
+                if (route->generation != generation->number || !bridge_route_refusal(route))
                         continue;
                 bridge_tell_refusals(&route->source);
                 changes->refused++;
@@ -228,7 +193,7 @@ static int start_some(cel_ctx *ctx, void *arg)
                 size_t i = s->next % parts * STARTS_APART + s->next / parts;
 
                 s->next++;
-                if (i >= routes_n || !is_new(s->routes[i], s->generation))
+                if (i >= routes_n || s->routes[i]->generation != s->generation->number)
                         continue;
                 int r = bridge_route_start(ctx, s->routes[i], s->alone);
 
@@ -270,7 +235,7 @@ static int start_new(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *gener
         size_t refused_n = 0, new_n = changes->changed + changes->added;
         bool is_reload = generation != fleet->generation, may_wait = false;
         CEL_WITHIN_MS(ctx, is_reload ? START_MS_MAX + (int64_t)new_n * START_MS_EACH : INT64_MAX);
-        int r = bridge_brokers_await(ctx, fleet->brokers, &generation->config->park);
+        int r = bridge_brokers_await(ctx, fleet->brokers, &fleet->park);
 
         /* A broker that refuses the queues for parked events refuses each route that takes events; routes from HTTP go on without. */
         if (generation->config->entries_n > 0 && bridge_needs_is_refusal(r))
@@ -281,7 +246,7 @@ static int start_new(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *gener
         if (r >= 0)
                 r = bridge_shared_start(ctx, routes, routes_n, alone, shares);
         for (size_t i = 0; i < routes_n && r >= 0; i++) {
-                if (!is_new(routes[i], generation))
+                if (routes[i]->generation != generation->number)
                         continue;
                 if (!bridge_route_refusal(routes[i])) {
                         bridge_tell_refusals(&routes[i]->source);
@@ -310,20 +275,11 @@ static int start_new(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *gener
 static void dismiss_new(cel_ctx *ctx, const bridge_generation *generation, bridge_route **routes)
 {
         for (size_t i = 0; i < generation->config->routes_n; i++)
-                if (routes[i] && is_new(routes[i], generation)) {
+                if (routes[i] && routes[i]->generation == generation->number) {
                         bridge_route_end(ctx, routes[i]);
                         bridge_route_free(ctx, routes[i]);
                 }
         free(routes);
-}
-
-/* A route that the operator has paused stays paused, also if it has changed. */
-static void pause_as_before(cel_ctx *ctx, const bridge_fleet *fleet, bridge_route *route)
-{
-        const bridge_route *old = find(fleet, route->config->name);
-
-        if (old && old->paused)
-                bridge_gate_pause(ctx, route, true);
 }
 
 /* All of it has begun. Nothing waits in here, so nobody sees the one half without the other. Takes `by_name`. */
@@ -334,8 +290,12 @@ static void go_over(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *genera
         bridge_generation *before = fleet->generation;
         bridge_route **old = fleet->routes;
 
-        for (size_t i = 0; i < routes_n; i++)
-                pause_as_before(ctx, fleet, routes[i]);
+        for (size_t i = 0; i < routes_n; i++) {
+                const bridge_route *as_before = route_named(fleet, routes[i]->config->name);
+
+                if (as_before && as_before->paused) /* it stays paused, also if it has changed */
+                        bridge_gate_pause(ctx, routes[i], true);
+        }
         fleet->routes = routes;
         fleet->routes_n = routes_n;
         bridge_names_fini(&fleet->by_name, NULL);
@@ -349,7 +309,7 @@ static void go_over(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *genera
                         bridge_gate_probe(ctx, routes[i]);
         }
         for (size_t i = 0; i < old_n; i++)
-                if (find(fleet, old[i]->config->name) != old[i]) {
+                if (route_named(fleet, old[i]->config->name) != old[i]) {
                         old[i]->drain_ms = generation->config->drain_ms;
                         bridge_route_retire(ctx, old[i]);
                 }
@@ -367,7 +327,7 @@ static int change_over(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *gen
 
         if (!routes)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        int r = plan(ctx, fleet, generation, routes, &changes);
+        int r = plan_routes(ctx, fleet, generation, routes, &changes);
         if (r >= 0)
                 r = start_new(ctx, fleet, generation, routes, &shares, &changes);
         if (r >= 0)
@@ -408,6 +368,8 @@ int bridge_fleet_open(cel_ctx *ctx, bridge_config *config, bridge_fleet *fleet)
         fleet->retired = calloc(BRIDGE_RETIRED_MAX, sizeof(bridge_route *));
         if (!fleet->generation || !fleet->retired)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        fleet->park = config->park;
+        fleet->park_memory = bridge_memory_ref(config->common);
         int r = cel_memory_limit_new(config->memory_bytes_max, &fleet->commons.memory);
         if (r < 0)
                 return cel_fail(ctx, r, "out of memory");
@@ -498,6 +460,7 @@ void bridge_fleet_close(cel_ctx *ctx, bridge_fleet *fleet)
                 cel_transport_close(ctx, fleet->oversized);
         cel_memory_limit_free(fleet->commons.memory);
         bridge_generation_unref(fleet->generation);
+        bridge_memory_unref(fleet->park_memory);
         bridge_names_fini(&fleet->by_name, NULL);
         free(fleet->routes);
         free(fleet->shared.all);

@@ -259,7 +259,7 @@ static int open_server(cel_ctx *ctx, bridge_inlet *inlet)
         cel_rpc_server_options options = {.endpoints = &rpc->endpoint,
                                           .endpoints_n = 1,
                                           .concurrency = route->config->concurrency,
-                                          .bytes_max = route->generation->config->memory_bytes_max,
+                                          .bytes_max = route->fleet->generation->config->memory_bytes_max,
                                           .memory = route->fleet->commons.memory,
                                           .ping = true};
         int r = cel_rpc_server_new(ctx, inlet->transport, &target, &options, &rpc->server);

@@ -101,7 +101,7 @@ static void tell_outcome(cel_ctx *ctx, const bridge_route *route, const bridge_a
 {
         const char *outcome = outcome_of(attempts);
 
-        if (!route->journal || route->generation->config->log.outcomes != BRIDGE_LOG_ALL || !outcome ||
+        if (!route->journal || route->fleet->generation->config->log.outcomes != BRIDGE_LOG_ALL || !outcome ||
             cel_log_get_level() < CEL_LOG_INFO || !bridge_may_log(route->journal, BRIDGE_LOG_EVENT))
                 return;
         bool is_parked = attempts->proof == BRIDGE_PROOF_PARKED;

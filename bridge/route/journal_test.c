@@ -12,6 +12,7 @@ typedef struct world {
         fixture f;
         bridge_config config;
         bridge_generation generation;
+        bridge_fleet fleet;
         bridge_journal journal;
         cel_scope *scope;
         bridge_route_config route_config;
@@ -53,9 +54,9 @@ static void world_init(world *w, bridge_log_outcomes outcomes)
 {
         *w = (world){.f = fixture_new(), .config.log.outcomes = outcomes};
         w->generation = (bridge_generation){.refs = 1, .config = &w->config};
+        w->fleet = (bridge_fleet){.generation = &w->generation};
         w->route_config.name = (char *)"r";
-        w->route = (bridge_route){
-                .config = &w->route_config, .generation = &w->generation, .journal = &w->journal};
+        w->route = (bridge_route){.config = &w->route_config, .fleet = &w->fleet, .journal = &w->journal};
         cel_log_set_level(CEL_LOG_INFO);
         cel_log_set_sink(keep_line, w);
         CHECK_RESULT(fixture_spawn(&w->f, "begin", begin, w), 0);

@@ -38,7 +38,6 @@ void bridge_generation_unref(bridge_generation *generation)
         if (!generation || --generation->refs > 0)
                 return;
         bridge_config_free(generation->config);
-        bridge_generation_unref(generation->fresh);
         free(generation);
 }
 
@@ -57,14 +56,12 @@ void bridge_route_free(cel_ctx *ctx, bridge_route *route)
         }
         bridge_server_put(&route->fleet->servers, route->server);
         bridge_source_fini(ctx, &route->source);
-        bridge_generation_unref(route->source.generation);
         bridge_jq_free(route->jq);
         free(route->own_queue);
         free(route->lanes);
         cel_event_free(route->changed);
         cel_future_unref(route->stop);
         cel_future_unref(route->ended);
-        bridge_generation_unref(route->generation);
         free(route);
 }
 
@@ -72,7 +69,7 @@ void bridge_route_free(cel_ctx *ctx, bridge_route *route)
 static int join_server(bridge_fleet *fleet, bridge_route *route)
 {
         const bridge_route_config *config = route->config;
-        const bridge_retry_budget_config *budget = &route->generation->config->retry_budget;
+        const bridge_retry_budget_config *budget = &fleet->generation->config->retry_budget;
         int r = bridge_server_get(&fleet->servers, config->to.url, &config->to.connect, &route->server);
 
         if (r < 0)
@@ -98,15 +95,11 @@ static int make_source(cel_ctx *ctx, bridge_route *route)
                 if (!route->own_queue)
                         return CEL_ENOMEM;
         }
-        route->source = (bridge_source){.fleet = route->fleet,
-                                        .generation = bridge_generation_ref(route->generation),
-                                        .config = route->config,
-                                        .route = route,
-                                        .stop = cel_future_ref(route->stop)};
+        route->source.stop = cel_future_ref(route->stop);
         return bridge_source_init(ctx, &route->source, route->own_queue ? &bridge_own_queue : NULL);
 }
 
-int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *generation,
+int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, unsigned generation,
                      const bridge_route_config *config, bridge_route **ret_route)
 {
         bridge_route *route = calloc(1, sizeof(*route));
@@ -114,11 +107,13 @@ int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *gener
         if (!route)
                 return CEL_ENOMEM;
         *route = (bridge_route){.fleet = fleet,
-                                .generation = bridge_generation_ref(generation),
+                                .generation = generation,
                                 .config = config,
                                 .journal = fleet->journal,
-                                .park = &generation->config->park,
-                                .drain_ms = generation->config->drain_ms};
+                                .park = &fleet->park,
+                                .source = {.fleet = fleet, .config = config, .route = route},
+                                .drain_ms = fleet->generation->config->drain_ms};
+        bridge_memory_ref(config->memory);
         bridge_breaker_init(&route->breaker, config->open_ms_base, config->open_ms_cap, config->has_open);
         int r = join_server(fleet, route);
         if (r >= 0)
@@ -216,7 +211,7 @@ static int retire(cel_ctx *ctx, void *arg)
         bridge_meter_add_times(&fleet->gone_meter, &route->meter);
         if (!fleet->stops) /* else the bridge says so for all */
                 cel_info(NULL, "BRIDGE-ROUTE-ENDED", "route=%s of generation %u has nothing in hand any more",
-                         route->config->name, route->generation->number);
+                         route->config->name, route->generation);
         bridge_route_free(ctx, route);
         return 0;
 }
@@ -243,7 +238,7 @@ int bridge_retired_by_name(const bridge_fleet *fleet, bridge_names *names)
                 if (!place)
                         return CEL_ENOMEM;
                 const bridge_route *last = *place;
-                if (!last || route->generation->number > last->generation->number)
+                if (!last || route->generation > last->generation)
                         *place = route;
         }
         return 0;
@@ -257,7 +252,6 @@ static void end_shared(cel_ctx *ctx, bridge_source *source, int64_t drain_ms)
         bridge_source_stop(source);
         bridge_source_end(ctx, source, drain_ms);
         bridge_source_fini(ctx, source);
-        bridge_generation_unref(source->generation);
         free(source);
 }
 
@@ -304,10 +298,8 @@ static int begin_shared(cel_ctx *ctx, const bridge_route *first, bool alone, bri
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         }
         *shared = (bridge_shared){.source = source, .is_new = true};
-        *source = (bridge_source){.fleet = first->fleet,
-                                  .generation = bridge_generation_ref(first->generation),
-                                  .config = first->config,
-                                  .stop = stop};
+        *source = (bridge_source){.fleet = first->fleet, .config = first->config, .stop = stop};
+        bridge_memory_ref(first->config->memory);
         int r = bridge_source_init(ctx, source, NULL);
         if (r < 0)
                 return cel_fail(ctx, r, "%s", cel_error_text(r));

@@ -9,16 +9,16 @@
 
 enum { BRIDGE_RETIRED_MAX = 4 * BRIDGE_ROUTES_MAX };
 
-/* A configuration that routes refer to, and the first reference to it.
+/* A configuration, and the first reference to it.
  * Owns:   takes `config`. NULL: out of memory. */
 bridge_generation *bridge_generation_new(unsigned number, bridge_config *config);
 bridge_generation *bridge_generation_ref(bridge_generation *generation);
 void bridge_generation_unref(bridge_generation *generation); /* NULL is fine */
 
-/* A route that does nothing yet.
+/* A route that does nothing yet, of the configuration with the number `generation`.
  * Waits:  only on failure, as bridge_route_free().
  * Errors: CEL_ENOMEM, CEL_EINVAL. */
-int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, bridge_generation *generation,
+int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, unsigned generation,
                      const bridge_route_config *config, bridge_route **ret_route);
 
 /* Have it take events. If the broker refuses that, it begins all the same, and takes them as soon as it is refused no longer.

@@ -162,7 +162,7 @@ int bridge_inlet_listen(cel_ctx *ctx, bridge_inlet *inlet, cel_notification_list
         options.allow_requeue = true;
         options.parse_on_demand = true;
         options.memory = source->fleet->commons.memory;
-        options.bytes_max = source->generation->config->memory_bytes_max;
+        options.bytes_max = source->fleet->generation->config->memory_bytes_max;
         options.in_order = source->config->flow.order != BRIDGE_ORDER_NONE;
         options.concurrency = intake.hands;
         options.prefetch = intake.prefetch;
@@ -235,7 +235,7 @@ static int learn_what_outlasts(cel_ctx *ctx, bridge_inlet *inlet)
 static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
 {
         const bridge_source *source = inlet->source;
-        int r = bridge_broker_ready(ctx, inlet->broker, &source->generation->config->park);
+        int r = bridge_broker_ready(ctx, inlet->broker, &source->fleet->park);
 
         if (r < 0)
                 return explain(ctx, inlet, r);
@@ -388,6 +388,7 @@ void bridge_source_fini(cel_ctx *ctx, bridge_source *source)
         cel_future_unref(source->go);
         cel_future_unref(source->stop);
         cel_future_unref(source->after);
+        bridge_memory_unref(source->config->memory);
 }
 
 int bridge_source_start(cel_ctx *ctx, bridge_source *source, bool alone)

@@ -7,7 +7,7 @@
 
 #include "bridge/route/route.h"
 
-/* A source that does nothing yet: `fleet`, `generation` (a reference), `config` and `stop` (a reference) are set. `own` is the kind of its
+/* A source that does nothing yet: `fleet`, `config` (with a reference) and `stop` (a reference) are set. `own` is the kind of its
  * route's own queue; NULL: the route has none.
  * Owns:   free what is in it with bridge_source_fini() in any case.
  * Waits:  never.

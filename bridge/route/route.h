@@ -37,14 +37,12 @@
 
 #include <celadon/celadon.h>
 
-/* A configuration that was read. It lives as long as a route that began with it. */
+/* A configuration that was read. Routes hold on to their own parts of it only, so that routes which change one after the other do not keep
+ * thousands of others in memory. */
 typedef struct bridge_generation {
         unsigned number; /* from 1 on */
         unsigned refs;
         bridge_config *config; /* owned */
-        /* A reference; holds the routes that began with this configuration, and lives on with them. NULL: this one holds them. See
-         * bridge_config_split(). */
-        struct bridge_generation *fresh;
 } bridge_generation;
 
 struct bridge_caller;
@@ -130,8 +128,7 @@ struct bridge_inlet {
 /* The events of one `from`, at work at each broker of its transport. */
 typedef struct bridge_source {
         bridge_fleet *fleet;               /* borrowed; NULL in tests, as all that follows may be */
-        bridge_generation *generation;     /* a reference */
-        const bridge_route_config *config; /* borrowed from the generation; whose `from` this is */
+        const bridge_route_config *config; /* with a reference to its memory; whose `from` this is */
 
         /* Borrowed; the route that gets the events. NULL: `sharers`, owned, do. */
         struct bridge_route *route;
@@ -155,9 +152,9 @@ typedef struct bridge_source {
 
 typedef struct bridge_route {
         bridge_fleet *fleet;               /* borrowed */
-        bridge_generation *generation;     /* a reference */
-        const bridge_route_config *config; /* borrowed from the generation */
-        const bridge_park_config *park;    /* borrowed from the generation */
+        unsigned generation;               /* the number of the configuration that it began with */
+        const bridge_route_config *config; /* borrowed from `source` */
+        const bridge_park_config *park;    /* borrowed from the fleet */
         struct bridge_journal *journal;    /* borrowed; NULL in tests */
 
         /* The route's own source, and the one that it has in common with `sharers`, both borrowed; NULL: there is none. */
@@ -273,6 +270,10 @@ struct bridge_fleet {
         bridge_generation *generation;  /* a reference; the configuration that is in force */
         uint64_t refused;               /* configurations that were to be reloaded, and are not in force */
         char newer_waits[512];          /* why the one that was read last is not in force; "": it is */
+
+        /* No reload changes it. It lies in `park_memory`, a reference. */
+        bridge_park_config park;
+        bridge_memory *park_memory;
 
         /* Owned, and each of them: the routes that take events, which have their names in `by_name`; and sources that several have. */
         bridge_route **routes;

@@ -60,6 +60,27 @@ void bridge_memory_fini(bridge_memory *memory)
         *memory = (bridge_memory){0};
 }
 
+bridge_memory *bridge_memory_new(void)
+{
+        bridge_memory *memory = calloc(1, sizeof(*memory));
+
+        return memory ? bridge_memory_ref(memory) : NULL;
+}
+
+bridge_memory *bridge_memory_ref(bridge_memory *memory)
+{
+        memory->refs++;
+        return memory;
+}
+
+void bridge_memory_unref(void *memory)
+{
+        if (!memory || --((bridge_memory *)memory)->refs > 0)
+                return;
+        bridge_memory_fini(memory);
+        free(memory);
+}
+
 void bridge_put_text(bridge_decoder *d, char **target, const char *text)
 {
         size_t n = strlen(text) + 1;

@@ -22,6 +22,7 @@
 /* The memory of a part of the configuration. It is freed as a whole, and no member alone. */
 typedef struct bridge_memory {
         struct bridge_block *blocks; /* owned */
+        unsigned refs;               /* of one that bridge_memory_new() has made */
 } bridge_memory;
 
 typedef struct bridge_decoder {
@@ -156,6 +157,11 @@ void *bridge_new(bridge_decoder *d, size_t n, size_t size);
 void *bridge_own(bridge_decoder *d, void *thing, void (*free_thing)(void *thing));
 
 void bridge_memory_fini(bridge_memory *memory);
+
+/* Memory that several hold, and the first reference to it. NULL: out of memory. The last one frees it: `memory` is a bridge_memory, or NULL. */
+bridge_memory *bridge_memory_new(void);
+bridge_memory *bridge_memory_ref(bridge_memory *memory);
+void bridge_memory_unref(void *memory);
 
 /* Find the word that `node` is, in a list that ends with NULL. Returns its number; -1: it is none, which is reported of `what`. */
 int bridge_find_word(bridge_decoder *d, const char *what, const bridge_yaml_node *node,
