@@ -33,7 +33,7 @@ typedef struct bridge {
 /* --- Starting --------------------------------------------------------------------------------- */
 
 /* A task of its own, so that a request to stop can end it while it waits for a broker that is down. */
-static int start(cel_ctx *ctx, void *arg)
+static int start_routes(cel_ctx *ctx, void *arg)
 {
         bridge *b = arg;
         size_t n = 0;
@@ -60,7 +60,7 @@ static int start_or_stop(cel_ctx *ctx, bridge *b)
         int r = cel_scope_open(ctx, CEL_SCOPE_FAIL_FAST, &scope);
         if (r < 0)
                 return r;
-        r = cel_spawn(ctx, scope, "start", start, b, &starting);
+        r = cel_spawn(ctx, scope, "start", start_routes, b, &starting);
         if (r >= 0)
                 r = cel_await_any(ctx, (cel_future *[]){cel_task_future(starting), cel_stop_future(ctx)}, 2);
         if (r != 0) /* not started: asked to stop, or cancelled */
@@ -72,7 +72,7 @@ static int start_or_stop(cel_ctx *ctx, bridge *b)
 /* --- Stopping --------------------------------------------------------------------------------- */
 
 /* Say how far it is until it is over: ten times at least, if it takes all of its time. */
-static int tell(cel_ctx *ctx, void *arg)
+static int tell_progress(cel_ctx *ctx, void *arg)
 {
         const bridge *b = arg;
         void (*show)(unsigned events, int64_t left_ms) = b->options->on_drain;
@@ -105,7 +105,7 @@ static int drain_entries(cel_ctx *ctx, void *arg)
 
 /* Requests and events end side by side, or else a stop would take twice its time. After a start that failed, its reason stays the last
  * line that people see. */
-static void drain(cel_ctx *ctx, bridge *b, bool has_failed)
+static void drain_all(cel_ctx *ctx, bridge *b, bool has_failed)
 {
         const cel_log_level level = has_failed ? CEL_LOG_DEBUG : CEL_LOG_INFO;
         cel_auto(cel_task) *requests = NULL;
@@ -115,7 +115,7 @@ static void drain(cel_ctx *ctx, bridge *b, bool has_failed)
         cel_log(level, NULL, "BRIDGE-DRAINING", "%u events in hand, at most %lld ms for them",
                 bridge_fleet_running(&b->fleet), (long long)b->fleet.generation->config->drain_ms);
         if (cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope) >= 0) {
-                cel_spawn(ctx, scope, "progress", tell, b, NULL);
+                cel_spawn(ctx, scope, "progress", tell_progress, b, NULL);
                 cel_spawn(ctx, scope, "requests", drain_entries, b, &requests);
         }
         bridge_fleet_drain(ctx, &b->fleet, requests ? cel_task_future(requests) : NULL);
@@ -158,7 +158,7 @@ static int look_at_expiry(cel_ctx *ctx, void *arg)
 }
 
 /* Until it is asked to stop. */
-static int serve(cel_ctx *ctx, bridge *b)
+static int keep_house(cel_ctx *ctx, bridge *b)
 {
         const cel_periodic_options ladders = {.name = "ladders",
                                               .run = use_ladders,
@@ -189,14 +189,14 @@ static int serve(cel_ctx *ctx, bridge *b)
         return r;
 }
 
-static int run(cel_ctx *ctx, bridge *b)
+static int run_until_stopped(cel_ctx *ctx, bridge *b)
 {
         int r = start_or_stop(ctx, b);
 
         if (r >= 0)
                 r = bridge_reloads_begin(ctx, &b->reloader);
         if (r >= 0)
-                r = serve(ctx, b);
+                r = keep_house(ctx, b);
         bridge_reloads_end(ctx, &b->reloader);
         return r;
 }
@@ -222,11 +222,11 @@ int bridge_run(cel_ctx *ctx, const bridge_options *options)
                 r = bridge_reloader_open(ctx, &b.reloader, options->watched);
         }
         if (r >= 0)
-                r = run(ctx, &b);
+                r = run_until_stopped(ctx, &b);
         if (r < 0)
                 cel_error(NULL, "BRIDGE-FAILED", "%s", cel_ctx_error_text(ctx, r));
         if (b.fleet.tasks)
-                drain(ctx, &b, r < 0);
+                drain_all(ctx, &b, r < 0);
         bridge_reloader_close(&b.reloader);
         b.watch.entries = NULL; /* the admin endpoints still answer */
         bridge_entries_close(ctx, b.entries);

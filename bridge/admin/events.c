@@ -17,7 +17,7 @@ typedef struct search {
         int64_t now_ms; /* since 1970 */
 } search;
 
-static json_t *add(const search *s, const char *place, const char *route)
+static json_t *add_event(const search *s, const char *place, const char *route)
 {
         json_t *event = json_pack("{s:s, s:s*}", "place", place, "route", route);
 
@@ -47,7 +47,7 @@ static void tell_in_hand(const search *s, const bridge_in_hand *in_hand)
 {
         const bridge_attempts *attempts = in_hand->attempts;
         bool is_sent = attempts->wait && attempts->wait->slot.held;
-        json_t *event = add(s, "in_hand", s->route->config->name);
+        json_t *event = add_event(s, "in_hand", s->route->config->name);
 
         set_time(s, event, "since", in_hand->since);
         json_object_set_new(event, "key", bridge_json_text(attempts->key));
@@ -84,7 +84,7 @@ static void look_at_fetched(const cel_message *message, void *arg)
 
         if (!bridge_message_names(message, s->id))
                 return;
-        json_t *event = add(s, "fetched", s->route ? s->route->config->name : NULL);
+        json_t *event = add_event(s, "fetched", s->route ? s->route->config->name : NULL);
         if (s->route)
                 tell_delay(s, event, &(bridge_wait){.attempts = &(bridge_attempts){0}});
 }
@@ -101,22 +101,16 @@ static void find_fetched(search *s, const bridge_source *source, const bridge_ro
 
 static void find_settled(const search *s, const bridge_watch *watch)
 {
-        static const char *const outcomes[] = {
-                [BRIDGE_PROOF_ANSWER] = "ok",
-                [BRIDGE_PROOF_UNMATCHED] = "unmatched",
-                [BRIDGE_PROOF_DISCARDED] = "discarded",
-                [BRIDGE_PROOF_REPLY] = "answered",
-        };
         const bridge_settled_ring *ring = watch->journal.settled;
         const bridge_settled *settled;
         uint64_t n = 0;
 
         while ((settled = bridge_settled_next(ring, s->id, s->now_ms, &n))) {
-                json_t *event =
-                        add(s, "settled",
-                            bridge_settled_route(settled, watch->fleet->routes, watch->fleet->routes_n));
+                json_t *event = add_event(
+                        s, "settled",
+                        bridge_settled_route(settled, watch->fleet->routes, watch->fleet->routes_n));
 
-                json_object_set_new(event, "outcome", json_string(outcomes[settled->proof]));
+                json_object_set_new(event, "outcome", json_string(bridge_proof_name(settled->proof)));
                 json_object_set_new(event, "status", json_integer(settled->status));
                 json_object_set_new(event, "since", bridge_json_time(settled->at_ms));
         }

@@ -294,7 +294,7 @@ static void put_suppressed(bridge_text *to, const bridge_metric *metric, const b
 {
         for (unsigned i = 0; i < BRIDGE_LIMITED_N; i++)
                 bridge_metric_put(to, metric, (double)watch->journal.limits[i].suppressed, "id",
-                                  bridge_limited_log_id(i), END);
+                                  bridge_limited_log_ids[i], END);
 }
 
 /* --- Of the process --------------------------------------------------------------------------- */

@@ -3,7 +3,7 @@
  * Lanes: the events of one key, in the order in which they came. The first of a lane is the one whose turn it is. Nothing
  * waits here and nothing is allocated; order.h does that.
  *
- * A lane is there as long as an event is in it: its first event is the lane, and when that leaves, the next one is. So lanes
+ * Each bucket is a list of events in the order in which they came, and a lane is those of them that have one key. So lanes
  * take no more room than the events in hand, however many keys there are. Keys are known by a hash of 64 bits: two that have
  * the same share a lane, which costs them time and nothing else. */
 #ifndef CELADON_BRIDGE_LANES_H
@@ -17,18 +17,14 @@ enum { BRIDGE_LANE_BUCKETS = 256 }; /* a power of two */
 typedef struct bridge_place {
         uint64_t key;
         bool taken;
-        struct bridge_place *before, *behind;  /* in the lane */
-        struct bridge_place *next_lane, *last; /* the first of a lane only */
-        cel_future *turn;                      /* owned by who waits; NULL: nobody does */
+        struct bridge_place *before, *behind; /* in the bucket */
+        cel_future *turn;                     /* owned by who waits; NULL: nobody does */
 } bridge_place;
 
 typedef struct bridge_lanes {
-        bridge_place *buckets[BRIDGE_LANE_BUCKETS];
+        bridge_place *last[BRIDGE_LANE_BUCKETS];
         unsigned places_n;
 } bridge_lanes;
-
-/* The hash of a key. */
-uint64_t bridge_lane_key(const char *bytes, size_t n);
 
 /* Go to the end of the key's lane. Returns true if it is the first. */
 bool bridge_lanes_enter(bridge_lanes *lanes, uint64_t key, bridge_place *place);

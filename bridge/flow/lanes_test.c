@@ -5,12 +5,12 @@
 
 #include <string.h>
 
-static unsigned count_lanes(const bridge_lanes *lanes)
+static unsigned count_places(const bridge_lanes *lanes)
 {
         unsigned n = 0;
 
         for (unsigned i = 0; i < BRIDGE_LANE_BUCKETS; i++)
-                for (const bridge_place *first = lanes->buckets[i]; first; first = first->next_lane)
+                for (const bridge_place *place = lanes->last[i]; place; place = place->before)
                         n++;
         return n;
 }
@@ -22,10 +22,10 @@ TEST(an_event_with_a_key_of_its_own_goes_at_once)
 
         CHECK(bridge_lanes_enter(&lanes, 1, &a));
         CHECK(bridge_lanes_enter(&lanes, 1 + BRIDGE_LANE_BUCKETS, &b)); /* the same bucket, another lane */
-        CHECK_INT(count_lanes(&lanes), 2);
+        CHECK_INT(count_places(&lanes), 2);
         CHECK(!bridge_lanes_leave(&lanes, &a));
         CHECK(!bridge_lanes_leave(&lanes, &b));
-        CHECK_INT(count_lanes(&lanes), 0);
+        CHECK_INT(count_places(&lanes), 0);
 }
 
 TEST(events_of_one_key_go_one_after_the_other)
@@ -112,5 +112,5 @@ TEST(lanes_do_what_an_array_for_each_key_does)
                 if (m.places[which].taken)
                         model_leave(&m, which);
         CHECK_INT(m.lanes.places_n, 0);
-        CHECK_INT(count_lanes(&m.lanes), 0);
+        CHECK_INT(count_places(&m.lanes), 0);
 }

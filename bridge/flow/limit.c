@@ -57,7 +57,7 @@ bool bridge_limit_is_trial(const bridge_limit *limit)
 }
 
 /* Returns whether that is another one. */
-static bool set(bridge_limit *limit, cel_time now, unsigned n)
+static bool set_limit(bridge_limit *limit, cel_time now, unsigned n)
 {
         unsigned old = limit->now;
 
@@ -81,7 +81,7 @@ static unsigned raised(const bridge_limit *limit)
 
 /* The API refuses what is too much for it, and does that quickly. So go back at once to what it could take, and to half of that, and half
  * again, if it goes on to refuse. */
-static bool refuse(bridge_limit *limit, cel_time now)
+static bool lower_after_refusal(bridge_limit *limit, cel_time now)
 {
         unsigned less = (unsigned)(limit->now * decrease);
 
@@ -91,7 +91,7 @@ static bool refuse(bridge_limit *limit, cel_time now)
         else
                 limit->too_high = limit->now;
         limit->refused = true;
-        return set(limit, now, less);
+        return set_limit(limit, now, less);
 }
 
 /* Of `now` requests the API works on as many as it would answer in the usual time. The others wait there. */
@@ -104,7 +104,7 @@ static bool slow_down(bridge_limit *limit, cel_time now, double ms)
                 limit->slow_limit = limit->now;
         }
         limit->too_high = (unsigned)(limit->now * (part > 0.5 ? part : 0.5));
-        return set(limit, now, (unsigned)(limit->too_high * decrease));
+        return set_limit(limit, now, (unsigned)(limit->too_high * decrease));
 }
 
 static bool is_slow(const bridge_limit *limit, double ms)
@@ -115,7 +115,7 @@ static bool is_slow(const bridge_limit *limit, double ms)
         return limit->usual_ms > 0 && ms > limit->usual_ms + more;
 }
 
-static void learn(bridge_limit *limit, double ms)
+static void learn_usual_time(bridge_limit *limit, double ms)
 {
         double off = ms > limit->last_ms ? ms - limit->last_ms : limit->last_ms - ms;
 
@@ -136,7 +136,7 @@ static bool is_slow_anyway(const bridge_limit *limit, double ms)
 }
 
 /* A window is over, in which answers took `ms`. */
-static bool judge(bridge_limit *limit, cel_time now, double ms)
+static bool judge_window(bridge_limit *limit, cel_time now, double ms)
 {
         bool slow = is_slow(limit, ms), was_slow = limit->slow;
 
@@ -148,14 +148,14 @@ static bool judge(bridge_limit *limit, cel_time now, double ms)
         if (slow && was_slow)
                 return slow_down(limit, now, ms);
         if (slow)
-                return set(limit, now, limit->now);
-        learn(limit, ms);
+                return set_limit(limit, now, limit->now);
+        learn_usual_time(limit, ms);
         limit->slow_ms = 0;
         limit->refused = false;
         if (!limit->reached)
-                return set(limit, now, limit->now);
+                return set_limit(limit, now, limit->now);
         limit->before = limit->now;
-        return set(limit, now, raised(limit));
+        return set_limit(limit, now, raised(limit));
 }
 
 /* Where fewer are sent than may be, a window lasts as long as several answers take. */
@@ -171,14 +171,14 @@ static bool is_over(const bridge_limit *limit, cel_time now)
 bool bridge_limit_report(bridge_limit *limit, cel_time now, cel_time went, bool all_taken, bool refused)
 {
         if (refused) /* what was sent before the limit changed says nothing about it */
-                return went.ns >= limit->since.ns && refuse(limit, now);
+                return went.ns >= limit->since.ns && lower_after_refusal(limit, now);
         limit->n++;
         limit->sum_ms += (double)(now.ns - went.ns) / CEL_NS_PER_MS;
         limit->reached |= all_taken;
         if (!is_over(limit, now))
                 return false;
         if (!limit->settles)
-                return judge(limit, now, limit->sum_ms / limit->n);
+                return judge_window(limit, now, limit->sum_ms / limit->n);
         begin_window(limit, now, limit->now, false);
         return false;
 }

@@ -8,58 +8,31 @@
 
 enum { NAME_BYTES_MAX = 4096 };
 
-static void append(char name[NAME_BYTES_MAX], const char *word, const char *text)
-{
-        size_t n = strlen(name);
-
-        if (text)
-                snprintf(name + n, NAME_BYTES_MAX - n, "%s%s", word, text);
-}
-
-static void name_server(const char *url, const bridge_connect_config *connect, char name[NAME_BYTES_MAX])
-{
-        bridge_name_origin(url, name, NAME_BYTES_MAX);
-        if (!connect)
-                return;
-        append(name, " as ", connect->server_name);
-        append(name, " via ", connect->proxy_url);
-}
-
-static bridge_server *server_new(const char *name)
-{
-        bridge_server *server = calloc(1, sizeof(*server));
-
-        if (!server || !name)
-                return server;
-        server->name = strdup(name);
-        if (server->name)
-                return server;
-        free(server);
-        return NULL;
-}
-
 int bridge_server_get(bridge_names *servers, const char *url, const bridge_connect_config *connect,
                       bridge_server **ret_server)
 {
-        char name[NAME_BYTES_MAX];
-        bridge_server *server;
+        const char *as = connect ? connect->server_name : NULL, *via = connect ? connect->proxy_url : NULL;
+        char name[NAME_BYTES_MAX] = "";
 
-        if (*url == '/') {
-                server = server_new(NULL);
-        } else {
-                name_server(url, connect, name);
-                void **place = bridge_names_at(servers, name);
-
-                if (!place)
-                        return CEL_ENOMEM;
-                if (!*place)
-                        *place = server_new(name);
-                server = *place;
-                if (!server)
-                        bridge_names_drop(servers, name);
+        if (*url != '/') {
+                bridge_name_origin(url, name, sizeof(name));
+                size_t n = strlen(name);
+                snprintf(name + n, sizeof(name) - n, "%s%s%s%s", as ? " as " : "", as ? as : "",
+                         via ? " via " : "", via ? via : "");
         }
-        if (!server)
-                return CEL_ENOMEM;
+        bridge_server *server = bridge_names_get(servers, name);
+        if (!server) {
+                server = calloc(1, sizeof(*server) + strlen(name) + 1);
+                void **place = server && *name ? bridge_names_at(servers, name) : NULL;
+
+                if (!server || (*name && !place)) {
+                        free(server);
+                        return CEL_ENOMEM;
+                }
+                strcpy(server->name, name);
+                if (place)
+                        *place = server;
+        }
         server->refs++;
         *ret_server = server;
         return 0;
@@ -69,9 +42,8 @@ bridge_server *bridge_server_put(bridge_names *servers, bridge_server *server)
 {
         if (!server || --server->refs > 0)
                 return NULL;
-        if (server->name)
+        if (*server->name)
                 bridge_names_drop(servers, server->name);
-        free(server->name);
         free(server);
         return NULL;
 }

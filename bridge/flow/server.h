@@ -17,7 +17,6 @@ struct bridge_route;
 
 typedef struct bridge_server {
         unsigned refs;
-        char *name; /* owned; https://api.example.com:443. NULL: it is one route's alone, and not in the fleet's `servers` */
         bridge_retry_budget budget;
         bridge_pace pace;            /* of routes whose rate is the server's: the lowest that they say */
         bridge_limit limit;          /* of routes whose concurrency is not fixed; max 0: there are none yet */
@@ -27,6 +26,8 @@ typedef struct bridge_server {
         char why[BRIDGE_BREAKER_WHY_BYTES]; /* the last one did not */
         /* Borrowed: the route in whose name the log has the server's outage. NULL: there is none. */
         const struct bridge_route *teller;
+        char name
+                []; /* https://api.example.com:443. "": it is one route's alone, and not in the fleet's `servers` */
 } bridge_server;
 
 /* The origin of a URL, in `servers`; a new one if it is not there. Where Keystone says what stands before the URL nobody knows the

@@ -7,13 +7,14 @@ void bridge_share_join(bridge_share *share, bridge_slots *slots, uint32_t max)
 {
         *share = (bridge_share){.slots = slots, .next = slots->shares, .max = max};
         slots->shares = share;
+        cel__list_init(&share->waiting);
 }
 
 void bridge_share_part(bridge_share *share)
 {
         bridge_share **at = &share->slots->shares;
 
-        assert(share->taken == 0 && !share->first);
+        assert(share->taken == 0 && cel__list_empty(&share->waiting));
         while (*at != share)
                 at = &(*at)->next;
         *at = share->next;
@@ -24,7 +25,7 @@ static bool may_take(const bridge_share *share)
         return share->taken < share->max && (share->taken == 0 || share->slots->taken < share->slots->max);
 }
 
-static void hold(bridge_share *share, bridge_slot *slot)
+static void hold_slot(bridge_share *share, bridge_slot *slot)
 {
         slot->held = true;
         share->taken++;
@@ -34,29 +35,13 @@ static void hold(bridge_share *share, bridge_slot *slot)
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
-static void begin_to_wait(bridge_share *share, bridge_slot *slot)
-{
-        slot->before = share->last;
-        slot->behind = NULL;
-        *(share->last ? &share->last->behind : &share->first) = slot;
-        share->last = slot;
-        share->slots->waiting++;
-}
-
-static void end_wait(bridge_share *share, bridge_slot *slot)
-{
-        *(slot->before ? &slot->before->behind : &share->first) = slot->behind;
-        *(slot->behind ? &slot->behind->before : &share->last) = slot->before;
-        share->slots->waiting--;
-}
-
 /* Whose turn is it? NULL: nobody's, or there is no slot for it. */
 static bridge_share *next_to_serve(const bridge_slots *slots)
 {
         bridge_share *best = NULL;
 
         for (bridge_share *share = slots->shares; share; share = share->next) {
-                if (!share->first || !may_take(share))
+                if (cel__list_empty(&share->waiting) || !may_take(share))
                         continue;
                 if (!best || share->taken < best->taken ||
                     (share->taken == best->taken && share->served_last < best->served_last))
@@ -65,13 +50,13 @@ static bridge_share *next_to_serve(const bridge_slots *slots)
         return best;
 }
 
-static void serve(bridge_slots *slots)
+static void serve_waiting(bridge_slots *slots)
 {
         for (bridge_share *share; slots->waiting > 0 && (share = next_to_serve(slots));) {
-                bridge_slot *slot = share->first;
+                bridge_slot *slot = cel__container(cel__list_pop(&share->waiting), bridge_slot, node);
 
-                end_wait(share, slot);
-                hold(share, slot);
+                slots->waiting--;
+                hold_slot(share, slot);
                 cel_future_complete(slot->granted, 0, NULL);
         }
 }
@@ -81,15 +66,15 @@ static void serve(bridge_slots *slots)
 void bridge_slots_set_max(bridge_slots *slots, uint32_t max)
 {
         slots->max = max;
-        serve(slots);
+        serve_waiting(slots);
 }
 
 bool bridge_slot_take(bridge_share *share, bridge_slot *slot)
 {
         assert(!slot->held);
-        if (share->first || !may_take(share)) /* a free slot goes to those who wait */
+        if (!cel__list_empty(&share->waiting) || !may_take(share)) /* a free slot goes to those who wait */
                 return false;
-        hold(share, slot);
+        hold_slot(share, slot);
         return true;
 }
 
@@ -101,12 +86,14 @@ int bridge_slot_wait(cel_ctx *ctx, bridge_share *share, cel_future *stop, bridge
 
         if (r < 0)
                 return r;
-        begin_to_wait(share, slot);
+        cel__list_append(&share->waiting, &slot->node);
+        share->slots->waiting++;
         r = cel_await_any(ctx, (cel_future *[]){slot->granted, stop}, 2);
         slot->granted = cel_future_unref(slot->granted);
         if (slot->held) /* also if it came with the end of the wait */
                 return 0;
-        end_wait(share, slot);
+        cel__list_remove(&slot->node);
+        share->slots->waiting--;
         return r < 0 ? r : CEL_ECANCELED;
 }
 
@@ -117,5 +104,5 @@ void bridge_slot_give(bridge_share *share, bridge_slot *slot)
         slot->held = false;
         share->taken--;
         share->slots->taken--;
-        serve(share->slots);
+        serve_waiting(share->slots);
 }

@@ -8,6 +8,8 @@
 #ifndef CELADON_BRIDGE_SLOTS_H
 #define CELADON_BRIDGE_SLOTS_H
 
+#include "base/list.h"
+
 #include <celadon/future.h>
 
 #define BRIDGE_SLOTS_ANY UINT32_MAX /* no limit */
@@ -17,8 +19,8 @@ typedef struct bridge_share bridge_share;
 /* One event's slot; lives with the event. */
 typedef struct bridge_slot {
         bool held;
-        struct bridge_slot *before, *behind; /* among the events that wait */
-        cel_future *granted;                 /* owned by who waits; NULL: the event does not */
+        cel__list node;      /* among the events that wait */
+        cel_future *granted; /* owned by who waits; NULL: the event does not */
 } bridge_slot;
 
 typedef struct bridge_slots {
@@ -35,7 +37,7 @@ struct bridge_share {
         uint32_t max; /* of these; at least 1 */
         uint32_t taken;
         uint64_t served_last; /* when, in grants of all */
-        bridge_slot *first, *last;
+        cel__list waiting;    /* of bridge_slot */
 };
 
 /* Let a route take part: `share` must live as long as `slots`. */

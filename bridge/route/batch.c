@@ -16,12 +16,6 @@
 #include <stdio.h>
 #include <string.h>
 
-enum {
-        RANGES_MAX = 16, /* a batch of 1,024 is halved 10 times */
-};
-
-_Static_assert(BRIDGE_BATCH_COUNT_MAX <= 1 << (RANGES_MAX - 2), "too few ranges");
-
 typedef struct member {
         const bridge_request *request; /* borrowed, as the others */
         bridge_attempts *attempts;
@@ -92,49 +86,25 @@ static batch *batch_unref(batch *b)
         return NULL;
 }
 
-static int batch_new(unsigned count, batch **ret_batch)
+/* NULL: out of memory. */
+static batch *batch_new(unsigned count)
 {
         batch *b = calloc(1, sizeof(*b) + count * sizeof(slot));
-        int r = b ? 0 : CEL_ENOMEM;
 
-        if (r >= 0) {
-                b->refs = 1;
-                r = cel_future_new(&b->closed);
-        }
-        if (r >= 0)
-                r = cel_future_new(&b->done);
-        if (r >= 0)
-                *ret_batch = b;
-        else
-                batch_unref(b);
-        return r;
+        if (!b)
+                return NULL;
+        b->refs = 1;
+        return cel_future_new(&b->closed) < 0 || cel_future_new(&b->done) < 0 ? batch_unref(b) : b;
 }
 
-static void close_batch(bridge_batcher *batcher)
+static void close_batch(bridge_batcher *batcher, batch *b)
 {
-        cel_future_complete(batcher->open->closed, 0, NULL);
-        batcher->open = NULL;
+        cel_future_complete(b->closed, 0, NULL);
+        if (batcher->open == b)
+                batcher->open = NULL;
 }
 
-/* A member's bytes, with what stands between two. */
-static size_t size_of(const member *m)
-{
-        return m->body_bytes + 1;
-}
-
-/* Returns its place. */
-static unsigned add(bridge_batcher *batcher, batch *b, member *m)
-{
-        unsigned place = b->n++;
-
-        b->slots[place].member = m;
-        b->bytes += size_of(m);
-        if (b->n == batcher->config->batch.count || b->bytes >= batcher->config->batch.bytes)
-                close_batch(batcher);
-        return place;
-}
-
-static unsigned count(const batch *b, range of)
+static unsigned count_members(const batch *b, range of)
 {
         unsigned n = 0;
 
@@ -188,7 +158,7 @@ static void put_bodies(bridge_text *body, batch *b, range of, const bridge_batch
 }
 
 /* The same members in the same order have the same key. */
-static int make_key(const batch *b, range of, char ret_key[BRIDGE_KEY_BYTES_MAX + 1])
+static int make_batch_key(const batch *b, range of, char ret_key[BRIDGE_KEY_BYTES_MAX + 1])
 {
         bridge_text keys = {.bytes_max = SIZE_MAX / 2};
 
@@ -234,17 +204,7 @@ typedef struct composed {
         bridge_request *request;
 } composed;
 
-static composed *composed_free(composed *c)
-{
-        if (!c)
-                return NULL;
-        bridge_request_free(c->request);
-        bridge_text_fini(&c->body);
-        free(c);
-        return NULL;
-}
-
-static int make_request(const bridge_batcher *batcher, batch *b, range of, composed *c)
+static int make_batch_request(const bridge_batcher *batcher, batch *b, range of, composed *c)
 {
         static const char *const types[] = {
                 [BRIDGE_BATCH_JSON] = "application/json",
@@ -252,7 +212,7 @@ static int make_request(const bridge_batcher *batcher, batch *b, range of, compo
                 [BRIDGE_BATCH_CLOUDEVENTS] = "application/cloudevents-batch+json; charset=UTF-8",
         };
         bridge_batch_format format = batcher->config->batch.format;
-        int r = make_key(b, of, c->key);
+        int r = make_batch_key(b, of, c->key);
 
         c->body.bytes_max = SIZE_MAX / 2;
         put_bodies(&c->body, b, of, &batcher->config->batch);
@@ -278,7 +238,7 @@ static int make_request(const bridge_batcher *batcher, batch *b, range of, compo
 /* --- The answer ------------------------------------------------------------------------------- */
 
 /* Tell a member what came of the request. */
-static void tell(const batch *b, member *m, const bridge_outcome *outcome, int64_t sent_ms)
+static void tell_member(const batch *b, member *m, const bridge_outcome *outcome, int64_t sent_ms)
 {
         bridge_attempts *to = m->attempts;
 
@@ -304,7 +264,7 @@ static void tell_all(const batch *b, range of, bridge_outcome *outcome, int64_t 
 
                 if (!m)
                         continue;
-                tell(b, m, outcome, sent_ms);
+                tell_member(b, m, outcome, sent_ms);
                 outcome->shared = true;
         }
 }
@@ -317,16 +277,15 @@ static void tell_each(const bridge_route *route, const batch *b, range of, const
 
         for (unsigned i = of.first; i < of.end; i++) {
                 member *m = b->slots[i].member;
-                bridge_outcome outcome;
                 bridge_said said;
 
                 if (!m)
                         continue;
                 bool found = bridge_batch_answer_find(answer, b->slots[i].sent_as,
                                                       bridge_request_id(m->request), &said);
-                tell(b, m, &(bridge_outcome){0}, sent_ms);
-                bridge_answer_judge_item(route->config, status, found ? &said : NULL, m->attempts, &outcome);
-                *m->outcome = outcome;
+                tell_member(b, m, &(bridge_outcome){0}, sent_ms);
+                bridge_answer_judge_item(route->config, status, found ? &said : NULL, m->attempts,
+                                         m->outcome);
         }
 }
 
@@ -355,19 +314,19 @@ static bool tell_items(const bridge_route *route, const batch *b, range of, cons
 static bool is_refused(const batch *b, range of, const bridge_outcome *outcome)
 {
         return outcome->status > 0 && outcome->verdict.class == BRIDGE_REJECT && !outcome->verdict.said &&
-               count(b, of) > 1;
+               count_members(b, of) > 1;
 }
 
 /* Send those in `of`. Returns 1 if they are refused together, 0 if each has its outcome, or CEL_ECANCELED. */
 static int send_range(cel_ctx *ctx, bridge_route *route, batch *b, range of)
 {
         cel_auto(cel_http_response) *response = NULL;
-        composed *c = calloc(1, sizeof(*c));
+        cel_auto_free composed *c = calloc(1, sizeof(*c));
         bridge_attempt attempt = sum_up(b, of);
         int64_t sent_ms = bridge_time_of_day_ms();
         bridge_outcome outcome;
         cel_http_request http;
-        int r = c ? make_request(route->batcher, b, of, c) : CEL_ENOMEM;
+        int r = c ? make_batch_request(route->batcher, b, of, c) : CEL_ENOMEM;
 
         b->whole = (bridge_attempts){0};
         if (r >= 0)
@@ -381,7 +340,10 @@ static int send_range(cel_ctx *ctx, bridge_route *route, batch *b, range of)
                                             &outcome);
                 r = 0;
         }
-        composed_free(c);
+        if (c) {
+                bridge_request_free(c->request);
+                bridge_text_fini(&c->body);
+        }
         if (r < 0)
                 return r;
         if (response && is_refused(b, of, &outcome))
@@ -391,13 +353,15 @@ static int send_range(cel_ctx *ctx, bridge_route *route, batch *b, range of)
         return 0;
 }
 
-/* There is no time left for these: they are as they were, and join another batch. */
-static void put_off(batch *b, range of)
+/* There is no time left for these: they are as they were, and join another batch. Returns 0. */
+static int put_off(batch *b, range of)
 {
         bridge_outcome outcome = {.verdict = {.class = BRIDGE_FREE, .why = "no time was left to send it"}};
 
-        b->whole = (bridge_attempts){.error = "its batch was halved too often"};
+        memset(&b->whole, 0, sizeof(b->whole));
+        strcpy(b->whole.error, "its batch was halved too often");
         tell_all(b, of, &outcome, bridge_time_of_day_ms());
+        return 0;
 }
 
 /* Somebody else may have their events by now: they are not sent. */
@@ -430,39 +394,25 @@ static void note_halving(cel_ctx *ctx, bridge_route *route, int status, unsigned
                         route->config->name, n, status);
 }
 
-/* Send all of it, in halves and halves of those where that is too much. */
-static int send_all(cel_ctx *ctx, bridge_route *route, batch *b)
+/* Send those in `of`; where they are refused together, the first half and then the second. 1,024 are halved 10 times at most. */
+static int send_or_halve(cel_ctx *ctx, bridge_route *route, batch *b, range of, cel_time latest)
 {
-        cel_time latest = cel_time_add_ms(cel_ctx_now(ctx), route->config->to.timeout_ms);
-        range ranges[RANGES_MAX] = {{0, b->n}};
-        unsigned ranges_n = 1;
+        unsigned middle = of.first + (of.end - of.first) / 2;
 
-        while (ranges_n > 0) {
-                range of = ranges[--ranges_n];
-                int r = 0;
-
-                drop_lost(route, b, of);
-                if (count(b, of) == 0)
-                        continue;
-                if (cel_ctx_now(ctx).ns < latest.ns)
-                        r = send_range(ctx, route, b, of);
-                else
-                        put_off(b, of);
-                if (r < 0)
-                        return r;
-                if (r == 0)
-                        continue;
-                note_halving(ctx, route, b->whole.status, count(b, of));
-                unsigned middle = of.first + (of.end - of.first) / 2;
-                ranges[ranges_n++] = (range){middle, of.end}; /* the first half goes first */
-                ranges[ranges_n++] = (range){of.first, middle};
-        }
-        return 0;
+        drop_lost(route, b, of);
+        if (count_members(b, of) == 0)
+                return 0;
+        int r = cel_ctx_now(ctx).ns < latest.ns ? send_range(ctx, route, b, of) : put_off(b, of);
+        if (r <= 0)
+                return r;
+        note_halving(ctx, route, b->whole.status, count_members(b, of));
+        r = send_or_halve(ctx, route, b, (range){of.first, middle}, latest);
+        return r < 0 ? r : send_or_halve(ctx, route, b, (range){middle, of.end}, latest);
 }
 
 /* --- Joining ---------------------------------------------------------------------------------- */
 
-static int lead(cel_ctx *ctx, bridge_route *route, batch *b)
+static int lead_batch(cel_ctx *ctx, bridge_route *route, batch *b)
 {
         bridge_batcher *batcher = route->batcher;
         int r;
@@ -472,10 +422,10 @@ static int lead(cel_ctx *ctx, bridge_route *route, batch *b)
 
                 r = cel_await_any(ctx, (cel_future *[]){b->closed, route->stop}, 2);
         }
-        if (batcher->open == b)
-                close_batch(batcher);
+        close_batch(batcher, b);
         if (r != CEL_ECANCELED)
-                r = send_all(ctx, route, b);
+                r = send_or_halve(ctx, route, b, (range){0, b->n},
+                                  cel_time_add_ms(cel_ctx_now(ctx), route->config->to.timeout_ms));
         cel_future_complete(b->done, r < 0 ? r : 0, NULL);
         return r;
 }
@@ -484,37 +434,31 @@ int bridge_batch_attempt(cel_ctx *ctx, bridge_route *route, const cel_notificati
                          const bridge_request *request, bridge_attempts *attempts,
                          bridge_outcome *ret_outcome)
 {
+        const bridge_batch_config *config = &route->config->batch;
         bridge_batcher *batcher = route->batcher;
         member m = {.n = n, .request = request, .attempts = attempts, .outcome = ret_outcome};
         bool is_alone = attempts->counted > 1; /* it may be why its batches are refused */
-        batch *others = batcher->open, *b = is_alone ? NULL : others;
-        bool leads;
-        int r = 0;
 
         m.body = bridge_request_body(request, &m.body_bytes);
-        if (b && b->bytes + size_of(&m) > route->config->batch.bytes) {
-                close_batch(batcher);
-                b = NULL;
-        }
-        leads = !b;
-        if (leads)
-                r = batch_new(route->config->batch.count, &b);
-        else
-                b->refs++;
-        if (r < 0) {
-                bridge_answer_judge_failure(ctx, route->config, r, &(cel_http_failure){0}, attempts,
+        size_t bytes = m.body_bytes + 1; /* with what stands between two */
+        if (!is_alone && batcher->open && batcher->open->bytes + bytes > config->bytes)
+                close_batch(batcher, batcher->open);
+        bool leads = is_alone || !batcher->open;
+        batch *b = leads ? batch_new(config->count) : batcher->open;
+        if (!b) {
+                bridge_answer_judge_failure(ctx, route->config, CEL_ENOMEM, &(cel_http_failure){0}, attempts,
                                             ret_outcome);
                 return 0;
         }
-        if (leads)
+        unsigned place = b->n++;
+        b->refs += !leads;
+        b->slots[place].member = &m;
+        b->bytes += bytes;
+        if (is_alone || b->n == config->count || b->bytes >= config->bytes)
+                close_batch(batcher, b);
+        else
                 batcher->open = b;
-        unsigned place = add(batcher, b, &m);
-        if (is_alone) {
-                if (batcher->open)
-                        close_batch(batcher);
-                batcher->open = others;
-        }
-        r = leads ? lead(ctx, route, b) : cel_await(ctx, b->done, NULL);
+        int r = leads ? lead_batch(ctx, route, b) : cel_await(ctx, b->done, NULL);
         b->slots[place].member = NULL;
         batch_unref(b);
         if (m.told) /* what was answered is heard, whatever came after it */

@@ -42,11 +42,6 @@ static int add_link(cel_ctx *ctx, bridge_broker *broker, bridge_link **ret_link)
         return 0;
 }
 
-static bool has_room(const bridge_broker *broker, const bridge_link *link, size_t queues_n)
-{
-        return link->queues_n == 0 || link->queues_n + queues_n <= LINK_QUEUES_MAX || !broker->is_rabbit;
-}
-
 static int join_link(cel_ctx *ctx, bridge_broker *broker, const bridge_route_config *route,
                      cel_transport **ret_transport)
 {
@@ -54,7 +49,7 @@ static int join_link(cel_ctx *ctx, bridge_broker *broker, const bridge_route_con
         bridge_link *link = broker->links;
         int r = 0;
 
-        while (link && !has_room(broker, link, queues_n))
+        while (link && broker->is_rabbit && link->queues_n > 0 && link->queues_n + queues_n > LINK_QUEUES_MAX)
                 link = link->next;
         if (!link)
                 r = add_link(ctx, broker, &link);
@@ -70,16 +65,6 @@ static int join_link(cel_ctx *ctx, bridge_broker *broker, const bridge_route_con
         return 0;
 }
 
-/* No route needs its queue for dead letters any more: that stays, but is not declared again. */
-static void forget_dead_letters(cel_transport *transport, const bridge_route_config *route)
-{
-        cel_transport_forget_queue(transport,
-                                   &(cel_queue){.name = route->dead_letter_queue, .durable = true});
-        if (route->dead_letter_copy)
-                cel_transport_forget_queue(transport,
-                                           &(cel_queue){.name = route->dead_letter_copy, .durable = true});
-}
-
 void bridge_broker_part(cel_ctx *ctx, bridge_broker *broker, cel_transport *transport,
                         const bridge_route_config *route)
 {
@@ -91,9 +76,13 @@ void bridge_broker_part(cel_ctx *ctx, bridge_broker *broker, cel_transport *tran
         void **users = bridge_names_at(&link->dead_letters, route->dead_letter_queue);
 
         *users = (char *)*users - 1;
-        if (!*users) {
+        if (!*users) { /* no route needs the queue any more: it stays, but is not declared again */
                 bridge_names_drop(&link->dead_letters, route->dead_letter_queue);
-                forget_dead_letters(transport, route);
+                cel_transport_forget_queue(transport,
+                                           &(cel_queue){.name = route->dead_letter_queue, .durable = true});
+                if (route->dead_letter_copy)
+                        cel_transport_forget_queue(
+                                transport, &(cel_queue){.name = route->dead_letter_copy, .durable = true});
         }
         link->queues_n -= bridge_source_count_queues(&route->from);
         if (link->queues_n > 0 || link == broker->links)
@@ -119,9 +108,8 @@ cel_transport_stats bridge_broker_stats(const bridge_broker *broker)
 /* --- The ladder ------------------------------------------------------------------------------- */
 
 /* A quorum queue that dead-letters at least once: what cannot be routed back, because its queue is gone, stays. */
-static int make_arguments(int64_t ms, cel_headers **ret_arguments)
+static int declare_rung(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config, int64_t ms)
 {
-        cel_auto(cel_headers) *arguments = NULL;
         static const struct {
                 const char *name, *value;
         } texts[] = {
@@ -130,24 +118,14 @@ static int make_arguments(int64_t ms, cel_headers **ret_arguments)
                 {"x-dead-letter-exchange", ""},
                 {"x-dead-letter-strategy", "at-least-once"},
         };
+        cel_auto(cel_headers) *arguments = NULL;
+        bridge_rung_name name = bridge_park_rung_name(config, ms);
         int r = cel_headers_new(&arguments);
 
         for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]) && r >= 0; i++)
                 r = cel_headers_set_str(arguments, texts[i].name, texts[i].value);
         if (r >= 0)
                 r = cel_headers_set_int(arguments, "x-message-ttl", ms);
-        if (r < 0)
-                return r;
-        *ret_arguments = CEL_TAKE(arguments);
-        return 0;
-}
-
-static int declare_rung(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config, int64_t ms)
-{
-        cel_auto(cel_headers) *arguments = NULL;
-        bridge_rung_name name = bridge_park_rung_name(config, ms);
-        int r = make_arguments(ms, &arguments);
-
         if (r < 0)
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
         return cel_transport_declare_queue(ctx, transport,
@@ -395,9 +373,11 @@ int bridge_brokers_await(cel_ctx *ctx, bridge_broker *list, const bridge_park_co
                         last = broker;
                         wanted++;
                 }
-        int r = wanted > 1 ? cel_event_new(&a.news) : 0;
+        if (wanted < 2)
+                return last ? bridge_broker_ready(ctx, last, park) : 0;
+        int r = cel_event_new(&a.news);
         if (r >= 0)
-                r = wanted > 1 ? await_all(ctx, list, &a) : last ? bridge_broker_ready(ctx, last, park) : 0;
+                r = await_all(ctx, list, &a);
         cel_event_free(a.news);
         return r;
 }

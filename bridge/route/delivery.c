@@ -211,8 +211,8 @@ static bridge_wait first_wait(const bridge_route *route, const bridge_attempts *
 
 /* Quorum queues drop what has come back too often. Is the event settled, with a copy for which they count anew? With an order it keeps its
  * place. */
-static bool renew(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t wait_ms,
-                  bridge_attempts *attempts)
+static bool renew_returned(cel_ctx *ctx, bridge_route *route, const cel_message *message, int64_t wait_ms,
+                           bridge_attempts *attempts)
 {
         const bridge_route_config *config = route->config;
 
@@ -263,7 +263,7 @@ static int try_until_settled(cel_ctx *ctx, bridge_route *route, const cel_notifi
         wait.retry = attempts->n > 0;
         if (attempts->cut_short)
                 tell_cut_short(ctx, route, wait_ms);
-        if (renew(ctx, route, n->raw, wait_ms, attempts))
+        if (renew_returned(ctx, route, n->raw, wait_ms, attempts))
                 return bridge_settle(route, attempts);
         for (;;) {
                 /* The gate lets the event go when its turn has come and there is a slot. */
@@ -320,8 +320,8 @@ static int settle_unmatched(cel_ctx *ctx, bridge_route *route, const bridge_even
 }
 
 /* There is no request, because of this error. Returns it if it says nothing about the event. */
-static int refuse(cel_ctx *ctx, bridge_route *route, const bridge_event *event, int error,
-                  bridge_reason reason, bridge_attempts *attempts)
+static int end_without_request(cel_ctx *ctx, bridge_route *route, const bridge_event *event, int error,
+                               bridge_reason reason, bridge_attempts *attempts)
 {
         const cel_notification *n = event->notification;
 
@@ -362,7 +362,7 @@ int bridge_deliver_event(cel_ctx *ctx, bridge_route *route, const bridge_event *
         if (r == 0)
                 return settle_unmatched(ctx, route, event, attempts);
         if (r < 0)
-                return refuse(ctx, route, event, r, reason, attempts);
+                return end_without_request(ctx, route, event, r, reason, attempts);
         route->has_matched = true;
         cel_ctx_set_request_id(ctx, n->message_id);
 
@@ -371,7 +371,7 @@ int bridge_deliver_event(cel_ctx *ctx, bridge_route *route, const bridge_event *
         if (r == CEL_EINVAL)
                 return bridge_dead_letter(ctx, route, n->raw, reason, attempts);
         if (r < 0)
-                return refuse(ctx, route, event, r, reason, attempts);
+                return end_without_request(ctx, route, event, r, reason, attempts);
 
         /* Once there is a request, nobody needs the event parsed. */
         r = cel_future_done(route->stop) ? CEL_ECANCELED
@@ -380,7 +380,7 @@ int bridge_deliver_event(cel_ctx *ctx, bridge_route *route, const bridge_event *
 
         /* Attempts follow until the event is settled, or given back. */
         if (r < 0)
-                r = refuse(ctx, route, event, r, reason, attempts);
+                r = end_without_request(ctx, route, event, r, reason, attempts);
         else if (bridge_wants_reply(route, n->raw))
                 r = bridge_deliver_call(ctx, route, n, request, attempts);
         else

@@ -25,8 +25,7 @@
 typedef struct part {
         const struct sharing *sharing;
         bridge_route *route;
-        bool aside;               /* it goes into the route's own queue, */
-        bridge_delay delay;       /* because of this */
+        bridge_delay delay;       /* why it goes into the route's own queue; BRIDGE_DELAYS_N: it does not */
         bool is_stray;            /* it is for another route, which is not there */
         bool begun;               /* a task does it */
         int result;               /* as of bridge_deliver() */
@@ -45,27 +44,9 @@ typedef struct sharing {
 
 /* --- The routes ------------------------------------------------------------------------------- */
 
-static int make_index(bridge_sharers *sharers)
-{
-        cel_auto_free const bridge_match_config **matches = calloc(sharers->n, sizeof(*matches));
-
-        for (size_t i = 0; matches && i < sharers->n; i++)
-                matches[i] = &sharers->routes[i]->config->match;
-        return matches ? bridge_match_index_new(matches, sharers->n, &sharers->index) : CEL_ENOMEM;
-}
-
 static bool has_source(const bridge_route_config *config, uint64_t fingerprint)
 {
         return config->from.shared && config->from.fingerprint == fingerprint;
-}
-
-/* Events that nobody matches go to the first route that keeps them, else to the first. */
-static bridge_route *find_fallback(const bridge_sharers *sharers)
-{
-        for (size_t i = 0; i < sharers->n; i++)
-                if (sharers->routes[i]->config->on_unmatched == BRIDGE_UNMATCHED_DEAD_LETTER)
-                        return sharers->routes[i];
-        return sharers->routes[0];
 }
 
 int bridge_sharers_new(bridge_route *const *routes, size_t n, uint64_t fingerprint,
@@ -75,14 +56,20 @@ int bridge_sharers_new(bridge_route *const *routes, size_t n, uint64_t fingerpri
 
         for (size_t i = 0; i < n; i++)
                 its += has_source(routes[i]->config, fingerprint);
-        bridge_sharers *sharers = calloc(1, sizeof(*sharers) + its * sizeof(bridge_route *));
+        cel_auto_free const bridge_match_config **matches = calloc(its, sizeof(*matches));
+        bridge_sharers *sharers = matches ? calloc(1, sizeof(*sharers) + its * sizeof(bridge_route *)) : NULL;
         if (!sharers)
                 return CEL_ENOMEM;
         for (size_t i = 0; i < n; i++)
                 if (has_source(routes[i]->config, fingerprint))
                         sharers->routes[sharers->n++] = routes[i];
-        sharers->fallback = find_fallback(sharers);
-        int r = make_index(sharers);
+        sharers->fallback = sharers->routes[0];
+        for (size_t i = its; i-- > 0;) {
+                matches[i] = &sharers->routes[i]->config->match;
+                if (sharers->routes[i]->config->on_unmatched == BRIDGE_UNMATCHED_DEAD_LETTER)
+                        sharers->fallback = sharers->routes[i];
+        }
+        int r = bridge_match_index_new(matches, its, &sharers->index);
         if (r < 0) {
                 bridge_sharers_free(sharers);
                 return r;
@@ -115,7 +102,7 @@ void bridge_sharers_join(bridge_source *source)
 
 /* --- Who gets it ------------------------------------------------------------------------------ */
 
-static int add(sharing *s, bridge_route *route)
+static int add_part(sharing *s, bridge_route *route)
 {
         part *parts = reallocarray(s->parts, s->n + 1, sizeof(*parts));
 
@@ -130,7 +117,7 @@ static int add(sharing *s, bridge_route *route)
 }
 
 /* Of type bridge_match_index_find()'s `fn`. */
-static int ask(size_t match, void *arg)
+static int match_route(size_t match, void *arg)
 {
         sharing *s = arg;
         bridge_route *route = s->inlet->source->sharers->routes[match];
@@ -140,7 +127,7 @@ static int ask(size_t match, void *arg)
         int r = bridge_match_event(&route->config->match, &event);
         route->has_matched |= r > 0;
         if (r != CEL_EDECODE && r != CEL_EFULL)
-                return r > 0 ? add(s, route) : r;
+                return r > 0 ? add_part(s, route) : r;
         s->doubtful = s->doubtful ? s->doubtful : route;
         return 0;
 }
@@ -152,8 +139,8 @@ static int find_only(sharing *s)
 
         for (size_t i = 0; i < sharers->n; i++)
                 if (strcmp(sharers->routes[i]->config->name, s->only) == 0)
-                        return add(s, sharers->routes[i]);
-        int r = add(s, sharers->fallback);
+                        return add_part(s, sharers->routes[i]);
+        int r = add_part(s, sharers->fallback);
         if (r >= 0)
                 s->parts[0].is_stray = true;
         return r;
@@ -166,21 +153,21 @@ static int find_routes(sharing *s)
 
         if (r < 0 || s->only)
                 return r < 0 ? r : find_only(s);
-        r = bridge_match_index_find(sharers->index, s->event, ask, s);
+        r = bridge_match_index_find(sharers->index, s->event, match_route, s);
         if (r >= 0 && s->doubtful) /* one dead letter says it for all */
-                r = add(s, s->doubtful);
+                r = add_part(s, s->doubtful);
         if (r < 0 || s->n > 0)
                 return r;
         if (!sharers->has_unmatched)
                 bridge_journal_change(sharers->fallback->journal);
         sharers->has_unmatched = true;
-        return add(s, sharers->fallback);
+        return add_part(s, sharers->fallback);
 }
 
 /* --- One route's part ------------------------------------------------------------------------- */
 
-/* Put it into the route's own queue, with what is known of its attempts. Returns CEL_ETOOBIG if it has no room for the headers that this
- * takes. */
+/* Put the event into the route's own queue, with what is known of its attempts. One that has no room for the headers that this takes is
+ * delivered from here after all. */
 static int put_aside(cel_ctx *ctx, part *p, const bridge_event *event)
 {
         const cel_message *raw = event->notification->raw;
@@ -194,7 +181,7 @@ static int put_aside(cel_ctx *ctx, part *p, const bridge_event *event)
         int r = bridge_park(ctx, route, raw, wait_ms, attempts);
 
         if (r == CEL_ETOOBIG)
-                return r;
+                return bridge_deliver_event(ctx, route, event, attempts);
         return r < 0 ? bridge_give_back(attempts) : bridge_settle(route, attempts);
 }
 
@@ -207,20 +194,20 @@ static int bury_stray(cel_ctx *ctx, bridge_route *route, const bridge_event *eve
         return bridge_dead_letter(ctx, route, event->notification->raw, BRIDGE_UNMATCHED, attempts);
 }
 
-static int handle(cel_ctx *ctx, part *p, bool aside)
+static void handle_part(cel_ctx *ctx, part *p)
 {
         bridge_event event = *p->sharing->event;
         bridge_in_hand in_hand;
 
         event.route = p->is_stray ? p->sharing->only : p->route->config->name;
         bridge_journal_enter(ctx, p->route, &in_hand, event.notification->raw, &p->attempts);
-        int r = p->is_stray ? bury_stray(ctx, p->route, &event, &p->attempts)
-                : aside     ? put_aside(ctx, p, &event)
-                            : CEL_ETOOBIG;
-        if (r == CEL_ETOOBIG)
-                r = bridge_deliver_event(ctx, p->route, &event, &p->attempts);
-        bridge_journal_leave(ctx, p->route, &in_hand, &p->attempts, r);
-        return r;
+        if (p->is_stray)
+                p->result = bury_stray(ctx, p->route, &event, &p->attempts);
+        else if (p->delay < BRIDGE_DELAYS_N)
+                p->result = put_aside(ctx, p, &event);
+        else
+                p->result = bridge_deliver_event(ctx, p->route, &event, &p->attempts);
+        bridge_journal_leave(ctx, p->route, &in_hand, &p->attempts, p->result);
 }
 
 static bool is_back(const part *p)
@@ -228,36 +215,21 @@ static bool is_back(const part *p)
         return p->result < 0 || p->result == CEL_REQUEUE;
 }
 
-/* Has the route all that it needs at this broker? Else events wait for that in its own queue. */
-static bool has_begun(const bridge_route *route, const bridge_inlet *shared)
+/* Why the event has to wait: it came for this route alone, or the route makes no attempt soon. BRIDGE_DELAYS_N: it need not. */
+static bridge_delay find_delay(const part *p)
 {
-        const bridge_inlet *own = bridge_own_inlet(route, shared);
-
-        return !own || (own->unneeded && !own->refusal) || bridge_inlet_is_open(own);
-}
-
-/* Does the event have to wait, since it came for this route alone, or the route makes no attempt soon? Then *ret_delay says why. */
-static bool has_to_wait(const part *p, bridge_delay *ret_delay)
-{
-        const bridge_inlet *inlet = p->sharing->inlet;
         const bridge_route *route = p->route;
-        const struct {
-                bool applies;
-                bridge_delay delay;
-        } causes[] = {
-                {p->sharing->only != NULL, BRIDGE_DELAY_ADDRESSED},
-                {route->shut & BRIDGE_SHUT_OPERATOR, BRIDGE_DELAY_PAUSED},
-                {route->shut > 0, BRIDGE_DELAY_BREAKER},
-                {route->from_shared + inlet->source->in_hand >= BRIDGE_FAN_OUT_HANDS, BRIDGE_DELAY_SLOW},
-                {!has_begun(route, inlet), BRIDGE_DELAY_OPENING},
-        };
+        const bridge_inlet *inlet = p->sharing->inlet, *own = bridge_own_inlet(route, inlet);
 
-        for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
-                if (causes[i].applies) {
-                        *ret_delay = causes[i].delay;
-                        return true;
-                }
-        return false;
+        if (p->sharing->only)
+                return BRIDGE_DELAY_ADDRESSED;
+        if (route->shut > 0)
+                return route->shut & BRIDGE_SHUT_OPERATOR ? BRIDGE_DELAY_PAUSED : BRIDGE_DELAY_BREAKER;
+        if (route->from_shared + inlet->source->in_hand >= BRIDGE_FAN_OUT_HANDS)
+                return BRIDGE_DELAY_SLOW;
+        if (own && (!own->unneeded || own->refusal) && !bridge_inlet_is_open(own))
+                return BRIDGE_DELAY_OPENING; /* the route lacks something at this broker */
+        return BRIDGE_DELAYS_N;
 }
 
 static void begin_part(const part *p)
@@ -273,12 +245,12 @@ static void end_part(const part *p)
                 bridge_gate_wake(p->route); /* who ends it may wait for that */
 }
 
-/* A task. What comes back is not over yet: see settle(). */
+/* A task. What comes back is not over yet: see settle_parts(). */
 static int deliver_part(cel_ctx *ctx, void *arg)
 {
         part *p = arg;
 
-        p->result = handle(ctx, p, p->aside);
+        handle_part(ctx, p);
         if (!is_back(p))
                 end_part(p);
         return 0;
@@ -292,7 +264,7 @@ static void deliver_parts(cel_ctx *ctx, sharing *s)
         cel_scope *scope = NULL;
 
         for (size_t i = 0; i < s->n; i++) {
-                s->parts[i].aside = has_to_wait(&s->parts[i], &s->parts[i].delay);
+                s->parts[i].delay = find_delay(&s->parts[i]);
                 begin_part(&s->parts[i]);
         }
         if (s->n > 1)
@@ -300,7 +272,8 @@ static void deliver_parts(cel_ctx *ctx, sharing *s)
         for (size_t i = 0; i < s->n; i++) {
                 part *p = &s->parts[i];
 
-                p->begun = scope && !p->aside && cel_spawn(ctx, scope, "share", deliver_part, p, NULL) >= 0;
+                p->begun = scope && p->delay == BRIDGE_DELAYS_N &&
+                           cel_spawn(ctx, scope, "share", deliver_part, p, NULL) >= 0;
         }
         for (size_t i = 0; i < s->n; i++)
                 if (!s->parts[i].begun)
@@ -311,7 +284,7 @@ static void deliver_parts(cel_ctx *ctx, sharing *s)
 
 /* An event that some routes have and others have given back is put aside for the others, or goes back whole. It may be remembered as handled, because no copy
  * comes back by this source; but somebody may publish a dead letter again. */
-static int settle(cel_ctx *ctx, const sharing *s)
+static int settle_parts(cel_ctx *ctx, const sharing *s)
 {
         size_t back = 0;
         bool is_dead = false, is_safe = true;
@@ -324,7 +297,7 @@ static int settle(cel_ctx *ctx, const sharing *s)
                 if (is_back(p)) {
                         p->delay = BRIDGE_DELAY_GIVEN_BACK;
                         if (back < s->n && is_safe)
-                                p->result = handle(ctx, p, true);
+                                handle_part(ctx, p);
                         is_safe &= !is_back(p);
                         end_part(p);
                 }
@@ -347,7 +320,7 @@ static int share_event(cel_ctx *ctx, const bridge_event *event, bridge_inlet *in
         bridge_enclosed_fini(&enclosed);
         if (r >= 0) {
                 deliver_parts(ctx, &s);
-                r = settle(ctx, &s);
+                r = settle_parts(ctx, &s);
         }
         free(s.parts);
         free(s.only);

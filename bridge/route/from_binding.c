@@ -9,16 +9,17 @@
 #include <string.h>
 
 /* The queue of its own has one binding for each key. */
-static int listen_to_bindings(cel_ctx *ctx, bridge_inlet *inlet, const cel_headers *arguments)
+static int open_binding(cel_ctx *ctx, bridge_inlet *inlet)
 {
         const bridge_source_config *from = &inlet->source->config->from;
+        cel_auto(cel_headers) *arguments = NULL;
         cel_auto_free cel_queue *bindings = NULL;
         unsigned n = 0;
 
         while (from->keys[n])
                 n++;
         bindings = calloc(n, sizeof(*bindings));
-        if (!bindings)
+        if (!bindings || bridge_binding_arguments(from, &arguments) < 0)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         for (unsigned i = 0; i < n; i++)
                 bindings[i] = (cel_queue){.name = from->queue,
@@ -30,14 +31,6 @@ static int listen_to_bindings(cel_ctx *ctx, bridge_inlet *inlet, const cel_heade
                                           .as_it_is = true};
         return bridge_inlet_listen(ctx, inlet,
                                    (cel_notification_listener_options){.queues = bindings, .queues_n = n});
-}
-
-static int open_binding(cel_ctx *ctx, bridge_inlet *inlet)
-{
-        cel_auto(cel_headers) *arguments = NULL;
-        int r = bridge_binding_arguments(&inlet->source->config->from, &arguments);
-
-        return r < 0 ? cel_fail(ctx, r, "%s", cel_error_text(r)) : listen_to_bindings(ctx, inlet, arguments);
 }
 
 /* Does the exchange compare whole keys, so that a pattern is none? */

@@ -72,7 +72,7 @@ static char *excerpt(const cel_http_response *answer)
         return copy;
 }
 
-static int fail(cel_request *request, const bridge_route *route, const bridge_attempts *attempts)
+static int fail_as_answered(cel_request *request, const bridge_route *route, const bridge_attempts *attempts)
 {
         const bridge_failure_class *class = failure_class(&route->config->from, attempts->status);
         cel_auto_free char *text = excerpt(attempts->caller->answer);
@@ -108,7 +108,7 @@ static int reply_json(cel_request *request, const char *body, size_t n)
         return r;
 }
 
-static int reply(cel_request *request, const bridge_route *route, const bridge_caller *caller)
+static int reply_with_answer(cel_request *request, const bridge_route *route, const bridge_caller *caller)
 {
         int status = cel_http_response_status(caller->answer);
         size_t n;
@@ -138,7 +138,7 @@ static void forbid_parking(bridge_rpc_event *in, const bridge_source_config *fro
 }
 
 /* A request for which there is nobody, as oslo.messaging says it. */
-static int refuse(cel_request *request)
+static int refuse_method(cel_request *request)
 {
         return cel_request_fail(request, "NoSuchMethod", "oslo_messaging.rpc.dispatcher",
                                 "Endpoint does not support RPC method %s", cel_request_method(request));
@@ -153,7 +153,7 @@ static int call_api(cel_ctx *ctx, bridge_route *route, cel_request *request, con
         int r = bridge_match_event(&route->config->match, came);
 
         if (r <= 0)
-                return r < 0 ? r : refuse(request);
+                return r < 0 ? r : refuse_method(request);
         r = bridge_prepare(route->config, came, attempts, &reason, &http);
         if (r == CEL_EINVAL)
                 return fail_here(request, attempts->error);
@@ -161,8 +161,8 @@ static int call_api(cel_ctx *ctx, bridge_route *route, cel_request *request, con
                 r = bridge_call(ctx, route, came->notification, http, attempts);
         if (r < 0)
                 return r;
-        return attempts->caller->ok ? reply(request, route, attempts->caller)
-                                    : fail(request, route, attempts);
+        return attempts->caller->ok ? reply_with_answer(request, route, attempts->caller)
+                                    : fail_as_answered(request, route, attempts);
 }
 
 static void free_answer(void *answer)
@@ -199,15 +199,7 @@ static int handle_call(cel_ctx *ctx, const bridge_inlet *inlet, cel_request *req
         return r;
 }
 
-/* Returns CEL_ECANCELED where the request is to be given back. */
-static int handle_cast(cel_ctx *ctx, bridge_inlet *inlet, cel_request *request, const bridge_rpc_event *in)
-{
-        int settled = bridge_deliver_from(ctx, inlet, &in->form, &in->rpc, request);
-
-        return settled == CEL_HANDLED || settled == CEL_PASSED_ON ? 0 : CEL_ECANCELED;
-}
-
-static int handle(cel_ctx *ctx, cel_request *request)
+static int on_request(cel_ctx *ctx, cel_request *request)
 {
         bridge_inlet *inlet = cel_request_endpoint_arg(request);
         const bridge_source_config *from = &inlet->source->config->from;
@@ -221,7 +213,9 @@ static int handle(cel_ctx *ctx, cel_request *request)
                 r = handle_call(ctx, inlet, request, &in);
         } else {
                 forbid_parking(&in, from);
-                r = handle_cast(ctx, inlet, request, &in);
+                r = bridge_deliver_from(ctx, inlet, &in.form, &in.rpc, request);
+                r = r == CEL_HANDLED || r == CEL_PASSED_ON ? 0
+                                                           : CEL_ECANCELED; /* by which it is given back */
         }
         bridge_rpc_event_fini(&in);
         return r;
@@ -252,7 +246,7 @@ static int open_server(cel_ctx *ctx, bridge_inlet *inlet)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         expect_failures(rpc, from);
         rpc->endpoint = bridge_rpc_endpoint(from);
-        rpc->endpoint.dynamic = (cel_method){.fn = handle, .expected = rpc->expected};
+        rpc->endpoint.dynamic = (cel_method){.fn = on_request, .expected = rpc->expected};
         rpc->endpoint.ack_late = from->ack_after_reply;
         rpc->endpoint.casts_ack_late = true;
         rpc->endpoint.arg = inlet;

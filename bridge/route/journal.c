@@ -78,29 +78,12 @@ int64_t bridge_journal_ms(const cel_ctx *ctx, const bridge_attempts *attempts)
         return (cel_ctx_now(ctx).ns - attempts->since.ns) / CEL_NS_PER_MS;
 }
 
-static const char *outcome_of(const bridge_attempts *attempts)
-{
-        switch (attempts->proof) {
-        case BRIDGE_PROOF_ANSWER:
-                return "ok";
-        case BRIDGE_PROOF_UNMATCHED:
-                return "unmatched";
-        case BRIDGE_PROOF_PARKED:
-                return "parked";
-        case BRIDGE_PROOF_REPLY:
-                return "answered";
-        case BRIDGE_PROOF_DISCARDED:
-        case BRIDGE_PROOF_DEAD_LETTER: /* told where it happens, with the reason */
-        case BRIDGE_PROOF_NONE:
-                break;
-        }
-        return NULL;
-}
-
 static void tell_outcome(cel_ctx *ctx, const bridge_route *route, const bridge_attempts *attempts)
 {
-        const char *outcome = outcome_of(attempts);
+        const char *outcome = bridge_proof_name(attempts->proof);
 
+        if (attempts->proof == BRIDGE_PROOF_DISCARDED) /* told where it happens, with the reason */
+                return;
         if (!route->journal || route->fleet->generation->config->log.outcomes != BRIDGE_LOG_ALL || !outcome ||
             cel_log_get_level() < CEL_LOG_INFO || !bridge_may_log(route->journal, BRIDGE_LOG_EVENT))
                 return;
@@ -174,16 +157,11 @@ void bridge_journal_failure(const bridge_route *route, const bridge_attempts *at
 
 /* --- The log ---------------------------------------------------------------------------------- */
 
-static const char *const limited_id[BRIDGE_LIMITED_N] = {
+const char *const bridge_limited_log_ids[BRIDGE_LIMITED_N] = {
 #define LIMITED_ID(name, id) [BRIDGE_LOG_##name] = (id),
         BRIDGE_LIMITED_LOGS(LIMITED_ID)
 #undef LIMITED_ID
 };
-
-const char *bridge_limited_log_id(bridge_limited_log id)
-{
-        return limited_id[id];
-}
 
 bool bridge_may_log(bridge_journal *journal, bridge_limited_log id)
 {
@@ -218,7 +196,7 @@ static void tell_suppressed(bridge_journal *journal)
 
                 if (limit->suppressed == limit->told)
                         continue;
-                cel_warn(NULL, "BRIDGE-LOG-SUPPRESSED", "id=%s suppressed=%llu", limited_id[i],
+                cel_warn(NULL, "BRIDGE-LOG-SUPPRESSED", "id=%s suppressed=%llu", bridge_limited_log_ids[i],
                          (unsigned long long)(limit->suppressed - limit->told));
                 limit->told = limit->suppressed;
         }

@@ -119,7 +119,7 @@ void bridge_journal_failure(const bridge_route *route, const bridge_attempts *at
 /* May a line of this id be logged now? If not, it counts as suppressed. `journal` may be NULL: then it may. */
 bool bridge_may_log(bridge_journal *journal, bridge_limited_log id);
 
-const char *bridge_limited_log_id(bridge_limited_log id);
+extern const char *const bridge_limited_log_ids[BRIDGE_LIMITED_N];
 
 /* Milliseconds since the event came to hand. */
 int64_t bridge_journal_ms(const cel_ctx *ctx, const bridge_attempts *attempts);

@@ -152,16 +152,15 @@ int bridge_route_start(cel_ctx *ctx, bridge_route *route, bool alone)
 }
 
 /* Tell it to take no more events. */
-static void stop(bridge_route *route)
+static void stop_route(bridge_route *route)
 {
-        bridge_source_stop(&route->source); /* before the handlers know */
-        cel_future_complete(route->stop, 0, NULL);
+        bridge_source_stop(&route->source);
         bridge_gate_wake(route);
 }
 
 void bridge_route_end(cel_ctx *ctx, bridge_route *route)
 {
-        stop(route);
+        stop_route(route);
         bridge_source_end(ctx, &route->source, route->drain_ms);
         CEL_SHIELDED_MS(ctx, INT64_MAX);
 
@@ -183,16 +182,7 @@ void bridge_totals_add(bridge_totals *totals, const bridge_route *route)
         totals->discarded += route->discarded;
 }
 
-static void strike_off(bridge_fleet *fleet, const bridge_route *route)
-{
-        size_t i = 0;
-
-        while (fleet->retired[i] != route)
-                i++;
-        fleet->retired[i] = fleet->retired[--fleet->retired_n];
-}
-
-static int retire(cel_ctx *ctx, void *arg)
+static int drain_retired(cel_ctx *ctx, void *arg)
 {
         bridge_route *route = arg;
         bridge_fleet *fleet = route->fleet;
@@ -206,7 +196,10 @@ static int retire(cel_ctx *ctx, void *arg)
                 cel_await(ctx, route->source.after, NULL);
         }
         cel_future_complete(route->ended, 0, NULL);
-        strike_off(fleet, route);
+        size_t i = 0;
+        while (fleet->retired[i] != route)
+                i++;
+        fleet->retired[i] = fleet->retired[--fleet->retired_n];
         bridge_totals_add(&fleet->gone, route);
         bridge_meter_add_times(&fleet->gone_meter, &route->meter);
         if (!fleet->stops) /* else the bridge says so for all */
@@ -224,9 +217,9 @@ void bridge_route_retire(cel_ctx *ctx, bridge_route *route)
         fleet->retired[fleet->retired_n++] = route;
         route->shared_source = NULL;
         route->sharers = NULL;
-        stop(route);
-        if (cel_spawn(ctx, fleet->tasks, "drain", retire, route, NULL) < 0)
-                retire(ctx, route); /* no memory for a task */
+        stop_route(route);
+        if (cel_spawn(ctx, fleet->tasks, "drain", drain_retired, route, NULL) < 0)
+                drain_retired(ctx, route); /* no memory for a task */
 }
 
 int bridge_retired_by_name(const bridge_fleet *fleet, bridge_names *names)
@@ -246,30 +239,24 @@ int bridge_retired_by_name(const bridge_fleet *fleet, bridge_names *names)
 
 /* --- Sources that several routes have --------------------------------------------------------- */
 
-static void end_shared(cel_ctx *ctx, bridge_source *source, int64_t drain_ms)
-{
-        cel_future_complete(source->stop, 0, NULL);
-        bridge_source_stop(source);
-        bridge_source_end(ctx, source, drain_ms);
-        bridge_source_fini(ctx, source);
-        free(source);
-}
-
-static int end_shared_task(cel_ctx *ctx, void *arg)
+/* A task. A source that has never begun has nothing in hand. */
+static int end_shared(cel_ctx *ctx, void *arg)
 {
         bridge_source *source = arg;
 
-        end_shared(ctx, source, source->fleet->generation->config->drain_ms);
+        bridge_source_stop(source);
+        bridge_source_end(ctx, source, source->sharers ? source->fleet->generation->config->drain_ms : 0);
+        bridge_source_fini(ctx, source);
+        free(source);
         return 0;
 }
 
 /* End a source in a task. It takes nothing more before its routes know that they end, so events that they give back do not come again. */
 static void send_off(cel_ctx *ctx, bridge_source *source)
 {
-        cel_future_complete(source->stop, 0, NULL);
         bridge_source_stop(source);
-        if (cel_spawn(ctx, source->fleet->tasks, "drain", end_shared_task, source, NULL) < 0)
-                end_shared_task(ctx, source); /* no memory for a task */
+        if (cel_spawn(ctx, source->fleet->tasks, "drain", end_shared, source, NULL) < 0)
+                end_shared(ctx, source); /* no memory for a task */
 }
 
 static bridge_shared *find_shared(const bridge_shared_list *shares, const bridge_route *route)
@@ -278,14 +265,6 @@ static bridge_shared *find_shared(const bridge_shared_list *shares, const bridge
                 if (shares->all[i].source->config->from.fingerprint == route->config->from.fingerprint)
                         return &shares->all[i];
         return NULL;
-}
-
-/* The source that is at work; NULL: there is none, or the broker refuses it, and is to be asked again. */
-static bridge_source *find_at_work(const bridge_route *route)
-{
-        const bridge_shared *shared = find_shared(&route->fleet->shared, route);
-
-        return shared && !bridge_source_refusal(shared->source) ? shared->source : NULL;
 }
 
 static int begin_shared(cel_ctx *ctx, const bridge_route *first, bool alone, bridge_shared *shared)
@@ -319,9 +298,12 @@ int bridge_shared_start(cel_ctx *ctx, bridge_route *const *routes, size_t n, boo
                         continue;
                 bridge_shared *shared = find_shared(shares, routes[i]);
                 if (!shared) {
+                        const bridge_shared *at_work = find_shared(&routes[i]->fleet->shared, routes[i]);
+
                         shared = &shares->all[shares->n++];
-                        shared->source = find_at_work(routes[i]);
-                        if (!shared->source)
+                        if (at_work && !bridge_source_refusal(at_work->source))
+                                shared->source = at_work->source;
+                        else /* a broker that refuses it is asked again */
                                 r = begin_shared(ctx, routes[i], alone, shared);
                         shares->n -= !shared->source; /* out of memory */
                 }
@@ -376,7 +358,7 @@ void bridge_shared_dismiss(cel_ctx *ctx, bridge_shared_list *shares)
         for (size_t i = 0; i < shares->n; i++) {
                 bridge_sharers_free(shares->all[i].next);
                 if (shares->all[i].is_new)
-                        end_shared(ctx, shares->all[i].source, 0);
+                        end_shared(ctx, shares->all[i].source);
         }
         free(shares->all);
 }

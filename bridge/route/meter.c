@@ -102,14 +102,14 @@ static void count_code(bridge_meter *meter, bridge_class class, const char *code
         meter->codes[i].n++;
 }
 
-static void add_phase(bridge_meter *meter, bridge_phase phase, int64_t us)
-{
-        bridge_histogram_add(&meter->phases[phase], bridge_request_bounds_us, us);
-}
-
 void bridge_meter_attempt(bridge_meter *meter, const bridge_outcome *outcome, const cel_http_timings *timings,
                           int64_t us)
 {
+        const int64_t phases_us[BRIDGE_PHASES] = {[BRIDGE_PHASE_DNS] = timings->resolve_us,
+                                                  [BRIDGE_PHASE_CONNECT] = timings->connect_us,
+                                                  [BRIDGE_PHASE_TLS] = timings->tls_us,
+                                                  [BRIDGE_PHASE_TTFB] = timings->first_byte_us,
+                                                  [BRIDGE_PHASE_TOTAL] = us};
         char code[BRIDGE_CODE_BYTES];
 
         name_code(outcome, code);
@@ -119,13 +119,7 @@ void bridge_meter_attempt(bridge_meter *meter, const bridge_outcome *outcome, co
         meter->ambiguous += outcome->verdict.ambiguous;
         meter->reused += timings->reused;
         meter->connected += timings->connect_us > 0;
-        if (timings->resolve_us > 0)
-                add_phase(meter, BRIDGE_PHASE_DNS, timings->resolve_us);
-        if (timings->connect_us > 0)
-                add_phase(meter, BRIDGE_PHASE_CONNECT, timings->connect_us);
-        if (timings->tls_us > 0)
-                add_phase(meter, BRIDGE_PHASE_TLS, timings->tls_us);
-        if (timings->first_byte_us > 0)
-                add_phase(meter, BRIDGE_PHASE_TTFB, timings->first_byte_us);
-        add_phase(meter, BRIDGE_PHASE_TOTAL, us);
+        for (unsigned i = 0; i < BRIDGE_PHASES; i++)
+                if (phases_us[i] > 0 || i == BRIDGE_PHASE_TOTAL)
+                        bridge_histogram_add(&meter->phases[i], bridge_request_bounds_us, phases_us[i]);
 }

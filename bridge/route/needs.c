@@ -232,7 +232,7 @@ int bridge_needs_outlasts(cel_ctx *ctx, cel_transport *transport, const bridge_s
 
 /* --- The whole -------------------------------------------------------------------------------- */
 
-static int look(const bridge_looker *l)
+static int look_at_route(const bridge_looker *l)
 {
         int r = l->source ? bridge_kinds[l->route->from.kind]->look(l) : 0;
 
@@ -245,12 +245,12 @@ static int look(const bridge_looker *l)
 int bridge_needs_look(cel_ctx *ctx, cel_transport *transport, const bridge_route_config *route, bool source,
                       bridge_findings *findings)
 {
-        return look(&(bridge_looker){.ctx = ctx,
-                                     .transport = transport,
-                                     .route = route,
-                                     .findings = findings,
-                                     .source = source,
-                                     .letters = true});
+        return look_at_route(&(bridge_looker){.ctx = ctx,
+                                              .transport = transport,
+                                              .route = route,
+                                              .findings = findings,
+                                              .source = source,
+                                              .letters = true});
 }
 
 /* Keep the first finding that is wrong. */
@@ -267,13 +267,13 @@ int bridge_needs_check(cel_ctx *ctx, cel_transport *transport, const bridge_rout
 {
         char text[BRIDGE_FINDING_BYTES] = "";
         bridge_findings findings = {.on_finding = keep_wrong, .arg = text};
-        int r = look(&(bridge_looker){.ctx = ctx,
-                                      .transport = transport,
-                                      .route = route,
-                                      .findings = &findings,
-                                      .starts = true,
-                                      .source = source,
-                                      .letters = letters});
+        int r = look_at_route(&(bridge_looker){.ctx = ctx,
+                                               .transport = transport,
+                                               .route = route,
+                                               .findings = &findings,
+                                               .starts = true,
+                                               .source = source,
+                                               .letters = letters});
 
         if (r < 0 && r != CEL_ENOTFOUND)
                 return r;

@@ -39,7 +39,7 @@ static bool note_refusal(cel_ctx *ctx, bridge_inlet *inlet, int error)
 }
 
 /* A route has two ways in, and the same can be missing for both. */
-static void tell(const bridge_inlet *inlet)
+static void tell_refusal(const bridge_inlet *inlet)
 {
         for (const bridge_inlet *other = inlet->source->inlets; other < inlet; other++)
                 if (other->refusal && inlet->refusal && strcmp(other->refusal, inlet->refusal) == 0)
@@ -49,7 +49,7 @@ static void tell(const bridge_inlet *inlet)
 }
 
 /* Does it say whether the source has events? The own queue of a route that takes others elsewhere does not. */
-static bool counts(const bridge_inlet *inlet)
+static bool is_main_inlet(const bridge_inlet *inlet)
 {
         return !inlet->own || inlet->source->config->from.shared;
 }
@@ -57,7 +57,8 @@ static bool counts(const bridge_inlet *inlet)
 const char *bridge_source_refusal(const bridge_source *source)
 {
         for (size_t i = 0; i < source->inlets_n; i++)
-                if (counts(&source->inlets[i]) && (!source->inlets[i].refusal || source->inlets[i].away))
+                if (is_main_inlet(&source->inlets[i]) &&
+                    (!source->inlets[i].refusal || source->inlets[i].away))
                         return NULL;
         return source->inlets_n > 0 ? source->inlets[0].refusal : NULL;
 }
@@ -69,14 +70,9 @@ const char *bridge_route_refusal(const bridge_route *route)
         return refusal || !route->shared_source ? refusal : bridge_source_refusal(route->shared_source);
 }
 
-static const bridge_source *source_of(const bridge_route *route)
-{
-        return route->shared_source ? route->shared_source : &route->source;
-}
-
 bool bridge_route_awaits_owner(const bridge_route *route)
 {
-        const bridge_source *source = source_of(route);
+        const bridge_source *source = route->shared_source ? route->shared_source : &route->source;
 
         for (size_t i = 0; i < source->inlets_n; i++)
                 if (source->inlets[i].awaits_owner)
@@ -86,10 +82,10 @@ bool bridge_route_awaits_owner(const bridge_route *route)
 
 bool bridge_route_is_open(const bridge_route *route)
 {
-        const bridge_source *source = source_of(route);
+        const bridge_source *source = route->shared_source ? route->shared_source : &route->source;
 
         for (size_t i = 0; i < source->inlets_n; i++)
-                if (counts(&source->inlets[i]) && !source->inlets[i].refusal)
+                if (is_main_inlet(&source->inlets[i]) && !source->inlets[i].refusal)
                         return true;
         return false;
 }
@@ -98,7 +94,7 @@ void bridge_tell_refusals(const bridge_source *source)
 {
         for (size_t i = 0; i < source->inlets_n; i++)
                 if (source->inlets[i].refusal)
-                        tell(&source->inlets[i]);
+                        tell_refusal(&source->inlets[i]);
 }
 
 /* --- How many are in hand --------------------------------------------------------------------- */
@@ -191,7 +187,7 @@ static void warn_of_others(const bridge_route_config *config)
 /* --- Opening ---------------------------------------------------------------------------------- */
 
 /* Name the route and, of several, the broker that refuses it. */
-static int explain(cel_ctx *ctx, const bridge_inlet *inlet, int error)
+static int name_route_in_error(cel_ctx *ctx, const bridge_inlet *inlet, int error)
 {
         bool several = inlet->source->config->from.transport->brokers_n > 1;
 
@@ -215,7 +211,7 @@ static int have_needs(cel_ctx *ctx, bridge_inlet *inlet)
                 r = bridge_needs_check(ctx, inlet->transport, source->config, false, true);
         if (r == CEL_ECONFLICT)
                 return r; /* which names the route */
-        return r < 0 ? explain(ctx, inlet, r) : 0;
+        return r < 0 ? name_route_in_error(ctx, inlet, r) : 0;
 }
 
 /* With an order, a lost connection is judged by that. What is in the route's own queue is persistent. */
@@ -238,7 +234,7 @@ static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
         int r = bridge_broker_ready(ctx, inlet->broker, &source->fleet->park);
 
         if (r < 0)
-                return explain(ctx, inlet, r);
+                return name_route_in_error(ctx, inlet, r);
         if (inlet->unneeded && !source->config->from.shared)
                 return 0; /* the route's other inlet sees to what it needs */
         r = have_needs(ctx, inlet);
@@ -246,13 +242,13 @@ static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
                 return r;
         r = inlet->kind->open(ctx, inlet);
         if (r < 0)
-                return explain(ctx, inlet, r);
+                return name_route_in_error(ctx, inlet, r);
         if (source->route ? source->route->shut > 0
                           : source->sharers && source->sharers->resting == source->sharers->n)
                 bridge_source_pause(source, true); /* events may have come before, and opened a breaker */
         r = learn_what_outlasts(ctx, inlet);
         if (r < 0) {
-                r = explain(ctx, inlet, r);
+                r = name_route_in_error(ctx, inlet, r);
                 if (r != CEL_ECANCELED) /* else the source ends, and closes it in its time */
                         bridge_inlet_close(ctx, inlet);
                 return r;
@@ -277,15 +273,6 @@ static int open_first(cel_ctx *ctx, bridge_inlet *inlet, bool alone)
         return 0;
 }
 
-static int open_source(cel_ctx *ctx, bridge_source *source, bool alone)
-{
-        int r = 0;
-
-        for (size_t i = 0; i < source->inlets_n && r >= 0; i++)
-                r = open_first(ctx, &source->inlets[i], alone);
-        return r;
-}
-
 /* Wait before try number `n`. Returns false when the source ends. */
 static bool await_turn(cel_ctx *ctx, const bridge_source *source, unsigned n)
 {
@@ -294,14 +281,14 @@ static bool await_turn(cel_ctx *ctx, const bridge_source *source, unsigned n)
         return cel_await(ctx, source->stop, NULL) == CEL_ETIMEDOUT;
 }
 
-static void note_success(bridge_inlet *inlet)
+static void note_opened(bridge_inlet *inlet)
 {
         if (!inlet->refusal)
                 return;
         free(inlet->refusal);
         inlet->refusal = NULL;
         inlet->away = false;
-        if (!counts(inlet) && !bridge_inlet_is_open(inlet))
+        if (!is_main_inlet(inlet) && !bridge_inlet_is_open(inlet))
                 return;
         bool several = inlet->source->config->from.transport->brokers_n > 1;
         cel_info(NULL, "BRIDGE-ROUTE-OPENED", "route=%s takes events now%s%s", inlet->source->config->name,
@@ -326,11 +313,11 @@ int bridge_open_later(cel_ctx *ctx, void *arg)
                         break;
                 inlet->away = false;
                 if (note_refusal(ctx, inlet, r))
-                        tell(inlet);
+                        tell_refusal(inlet);
                 r = 0;
         }
         if (r >= 0)
-                note_success(inlet);
+                note_opened(inlet);
         return r;
 }
 
@@ -393,8 +380,10 @@ void bridge_source_fini(cel_ctx *ctx, bridge_source *source)
 
 int bridge_source_start(cel_ctx *ctx, bridge_source *source, bool alone)
 {
-        int r = open_source(ctx, source, alone);
+        int r = 0;
 
+        for (size_t i = 0; i < source->inlets_n && r >= 0; i++)
+                r = open_first(ctx, &source->inlets[i], alone);
         for (size_t i = 0; i < source->inlets_n && r >= 0; i++) {
                 bridge_inlet *inlet = &source->inlets[i];
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/order.h"
 
+#include "base/hash.h"
 #include "bridge/route/gate.h"
 #include "bridge/yaml/schema.h"
 
@@ -34,8 +35,8 @@ bool bridge_order_is_lost(const bridge_route *route, const cel_notification *n,
 /* --- Places ----------------------------------------------------------------------------------- */
 
 /* Returns 1, or 0 if the event has no key: then it has no order either. */
-static int make_key(const bridge_route *route, const bridge_event *event, uint64_t *ret_key,
-                    char why[BRIDGE_TEMPLATE_WHY_BYTES])
+static int make_lane_key(const bridge_route *route, const bridge_event *event, uint64_t *ret_key,
+                         char why[BRIDGE_TEMPLATE_WHY_BYTES])
 {
         const bridge_flow_config *flow = &route->config->flow;
         bridge_text text = {.bytes_max = BRIDGE_TEMPLATE_BYTES_MAX};
@@ -46,7 +47,7 @@ static int make_key(const bridge_route *route, const bridge_event *event, uint64
         }
         int r = bridge_template_render(flow->order_key, event, &text, why);
         if (r >= 0 && text.n > 0) {
-                *ret_key = bridge_lane_key(text.bytes, text.n);
+                *ret_key = cel__hash_bytes(text.bytes, text.n, 0);
                 r = 1;
         }
         bridge_text_fini(&text);
@@ -61,7 +62,7 @@ int bridge_order_enter(cel_ctx *ctx, bridge_route *route, const bridge_event *ev
         *place = (bridge_place){0};
         if (route->config->flow.order == BRIDGE_ORDER_NONE)
                 return 0;
-        int r = make_key(route, event, &key, attempts->error);
+        int r = make_lane_key(route, event, &key, attempts->error);
         if (r <= 0)
                 return r;
         if (!bridge_lanes_enter(route->lanes, key, place)) {

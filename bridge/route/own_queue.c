@@ -26,7 +26,7 @@ enum { LOOK_MS = 5 * 60 * 1000, ANSWER_MS_MAX = 2000, GIVEN_BACK_MS = 1000 };
 
 /* Of the same type as the source, where that is told; else of the one that every broker has, and that drops nothing which is given back
  * often. */
-static int make_arguments(const bridge_route *route, cel_headers **ret_arguments)
+static int make_own_arguments(const bridge_route *route, cel_headers **ret_arguments)
 {
         cel_auto(cel_headers) *arguments = NULL;
 
@@ -43,7 +43,7 @@ static int make_arguments(const bridge_route *route, cel_headers **ret_arguments
 int bridge_own_declare(cel_ctx *ctx, cel_transport *transport, const bridge_route *route)
 {
         cel_auto(cel_headers) *arguments = NULL;
-        int r = make_arguments(route, &arguments);
+        int r = make_own_arguments(route, &arguments);
         const cel_queue queue = {.name = route->own_queue, .durable = true, .arguments = arguments};
 
         if (r < 0)
@@ -82,12 +82,12 @@ static bool is_look(const cel_message *message)
         return cel_headers_get_int(message->headers, LOOK, &look) == 0;
 }
 
-static int take(cel_ctx *ctx, const cel_notification *n, void *inlet)
+static int on_own_event(cel_ctx *ctx, const cel_notification *n, void *inlet)
 {
         return is_look(n->raw) ? CEL_HANDLED : bridge_deliver(ctx, n, inlet);
 }
 
-static int take_invalid(cel_ctx *ctx, const cel_message *message, int error, const char *why, void *inlet)
+static int on_own_invalid(cel_ctx *ctx, const cel_message *message, int error, const char *why, void *inlet)
 {
         return is_look(message) ? CEL_HANDLED : bridge_deliver_invalid(ctx, message, error, why, inlet);
 }
@@ -97,7 +97,7 @@ static int open_own_queue(cel_ctx *ctx, bridge_inlet *inlet)
         const bridge_route *route = inlet->source->route;
         const bridge_source_kind *kind = &bridge_source_kinds[route->config->from.kind];
         cel_auto(cel_headers) *arguments = NULL;
-        int r = make_arguments(route, &arguments);
+        int r = make_own_arguments(route, &arguments);
         const cel_queue queue = {
                 .name = route->own_queue, .durable = true, .arguments = arguments, .as_it_is = true};
 
@@ -108,8 +108,8 @@ static int open_own_queue(cel_ctx *ctx, bridge_inlet *inlet)
                 (cel_notification_listener_options){.queues = &queue,
                                                     .queues_n = 1,
                                                     .queues_are_notifications = kind->has_notifications,
-                                                    .on_notification = take,
-                                                    .on_invalid = take_invalid});
+                                                    .on_notification = on_own_event,
+                                                    .on_invalid = on_own_invalid});
 }
 
 /* --- When it is needed ------------------------------------------------------------------------ */
@@ -130,7 +130,7 @@ static void open_later(cel_ctx *ctx, bridge_inlet *inlet)
                 inlet->unneeded = true;
 }
 
-static int need(cel_ctx *ctx, bridge_inlet *inlet)
+static int need_own_queue(cel_ctx *ctx, bridge_inlet *inlet)
 {
         int r = bridge_own_declare(ctx, inlet->transport, inlet->source->route);
 
@@ -139,20 +139,7 @@ static int need(cel_ctx *ctx, bridge_inlet *inlet)
         return r;
 }
 
-const bridge_kind bridge_own_queue = {.open = open_own_queue, .need = need};
-
-/* Where a source is shared, other bridges go on leaving events there. */
-static void look_at(cel_ctx *ctx, bridge_inlet *inlet)
-{
-        int r = ask_for_queue(ctx, inlet);
-
-        if (r >= 0 && inlet->unneeded) /* we may have been away */
-                open_later(ctx, inlet);
-        if (r == CEL_EUNROUTABLE || bridge_needs_is_refusal(r))
-                inlet->look_at = inlet->source->config->from.shared
-                                         ? cel_time_add_ms(cel_ctx_now(ctx), LOOK_MS)
-                                         : CEL_TIME_NEVER;
-}
+const bridge_kind bridge_own_queue = {.open = open_own_queue, .need = need_own_queue};
 
 /* A broker with an alarm would not answer. */
 static bool may_look(const bridge_inlet *inlet)
@@ -161,12 +148,23 @@ static bool may_look(const bridge_inlet *inlet)
                !bridge_broker_stats(inlet->broker).blocked;
 }
 
-static void look_for(cel_ctx *ctx, bridge_route *route)
+/* Where a source is shared, other bridges go on leaving events there. */
+static void look_for_own_queue(cel_ctx *ctx, bridge_route *route)
 {
         route->from_shared++; /* it does not end meanwhile */
-        for (size_t i = 0; i < route->source.inlets_n; i++)
-                if (may_look(&route->source.inlets[i]))
-                        look_at(ctx, &route->source.inlets[i]);
+        for (size_t i = 0; i < route->source.inlets_n; i++) {
+                bridge_inlet *inlet = &route->source.inlets[i];
+
+                if (!may_look(inlet))
+                        continue;
+                int r = ask_for_queue(ctx, inlet);
+                if (r >= 0 && inlet->unneeded) /* we may have been away */
+                        open_later(ctx, inlet);
+                if (r == CEL_EUNROUTABLE || bridge_needs_is_refusal(r))
+                        inlet->look_at = route->config->from.shared
+                                                 ? cel_time_add_ms(cel_ctx_now(ctx), LOOK_MS)
+                                                 : CEL_TIME_NEVER;
+        }
         if (--route->from_shared == 0)
                 bridge_gate_wake(route);
 }
@@ -198,7 +196,7 @@ void bridge_own_hand_over(cel_ctx *ctx, const bridge_route *route, bridge_route 
         if (!has_needed_one(route))
                 return;
         if (next)
-                look_for(ctx, next);
+                look_for_own_queue(ctx, next);
         else
                 cel_sleep_ms(ctx, GIVEN_BACK_MS); /* what was given back just now is not counted at once */
         for (size_t i = 0; !next && i < route->source.inlets_n; i++) {
@@ -231,6 +229,6 @@ int bridge_own_search(cel_ctx *ctx, void *arg)
         /* The list may be exchanged meanwhile: who is new in it is looked at the next time. */
         for (size_t i = 0; i < fleet->routes_n; i++)
                 if (is_due(fleet->routes[i], cel_ctx_now(ctx)))
-                        look_for(ctx, fleet->routes[i]);
+                        look_for_own_queue(ctx, fleet->routes[i]);
         return 0;
 }

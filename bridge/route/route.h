@@ -232,7 +232,7 @@ typedef struct bridge_sharers {
         bridge_match_index *index; /* owned; of their matches */
         size_t n, resting;         /* of n: those that want nothing now */
 
-        /* The route that gets events which nobody matches; there was one. */
+        /* Events that nobody matches go to the first route that keeps them, else to the first of all. There was such an event. */
         bridge_route *fallback;
         bool has_unmatched;
 

@@ -48,7 +48,7 @@ int bridge_publish_until_safe(cel_ctx *ctx, const bridge_outgoing *out)
                 if (out->proof != BRIDGE_PROOF_REPLY && !(is_letter && r == CEL_EUNROUTABLE)) {
                         if (r < 0 && !*failing && bridge_may_log(route->journal, id))
                                 cel_error(
-                                        ctx, bridge_limited_log_id(id),
+                                        ctx, bridge_limited_log_ids[id],
                                         "route=%s queue %s: %s; the event stays unacknowledged, trying again",
                                         route->config->name, out->queue, cel_ctx_error_text(ctx, r));
                         *failing = r < 0;

@@ -20,26 +20,6 @@ int bridge_inlet_close(cel_ctx *ctx, bridge_inlet *inlet)
                                   : cel_notification_listener_close(ctx, CEL_TAKE(inlet->listener));
 }
 
-static void pause_inlet(const bridge_inlet *inlet, bool pause)
-{
-        if (!bridge_inlet_is_open(inlet))
-                return;
-        if (inlet->kind->pause)
-                inlet->kind->pause(inlet, pause);
-        else if (pause)
-                cel_notification_listener_pause(inlet->listener);
-        else
-                cel_notification_listener_resume(inlet->listener);
-}
-
-static bool consumes(const bridge_inlet *inlet)
-{
-        if (!bridge_inlet_is_open(inlet))
-                return false;
-        return inlet->kind->consumes ? inlet->kind->consumes(inlet)
-                                     : cel_notification_listener_consumes(inlet->listener);
-}
-
 bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_inlet *beside)
 {
         for (size_t i = 0; i < route->source.inlets_n; i++)
@@ -53,6 +33,7 @@ void bridge_source_stop(const bridge_source *source)
         for (size_t i = 0; i < source->inlets_n; i++)
                 if (source->inlets[i].listener)
                         cel_notification_listener_stop(source->inlets[i].listener);
+        cel_future_complete(source->stop, 0, NULL); /* only now the handlers know */
 }
 
 bool bridge_source_enter(cel_ctx *ctx, const bridge_source *source)
@@ -68,8 +49,16 @@ bool bridge_source_enter(cel_ctx *ctx, const bridge_source *source)
 
 void bridge_source_pause(const bridge_source *source, bool pause)
 {
-        for (size_t i = 0; i < source->inlets_n; i++)
-                pause_inlet(&source->inlets[i], pause);
+        for (size_t i = 0; i < source->inlets_n; i++) {
+                const bridge_inlet *inlet = &source->inlets[i];
+
+                if (inlet->listener && pause)
+                        cel_notification_listener_pause(inlet->listener);
+                else if (inlet->listener)
+                        cel_notification_listener_resume(inlet->listener);
+                else if (bridge_inlet_is_open(inlet))
+                        inlet->kind->pause(inlet, pause);
+        }
 }
 
 uint64_t bridge_source_copies(const bridge_source *source)
@@ -84,9 +73,14 @@ uint64_t bridge_source_copies(const bridge_source *source)
 
 bool bridge_source_consumes(const bridge_source *source)
 {
-        for (size_t i = 0; i < source->inlets_n; i++)
-                if (!source->inlets[i].unneeded && !consumes(&source->inlets[i]))
+        for (size_t i = 0; i < source->inlets_n; i++) {
+                const bridge_inlet *inlet = &source->inlets[i];
+                bool consumes = inlet->listener ? cel_notification_listener_consumes(inlet->listener)
+                                                : bridge_inlet_is_open(inlet) && inlet->kind->consumes(inlet);
+
+                if (!consumes && !inlet->unneeded)
                         return false;
+        }
         return source->inlets_n > 0;
 }
 

@@ -21,7 +21,7 @@ bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_inlet *be
 
 /* --- At all of them ---------------------------------------------------------------------------- */
 
-/* Take nothing more, because the source will end; events that handlers give back go back with that. Never waits. */
+/* Take nothing more, and complete `stop`: the source will end. Events that handlers give back go back with that. Never waits. */
 void bridge_source_stop(const bridge_source *source);
 
 /* May events be handled, or does it first have to be known whether all routes of the configuration can start? Returns false when

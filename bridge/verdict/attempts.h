@@ -91,6 +91,9 @@ typedef enum bridge_proof {
         BRIDGE_PROOF_REPLY, /* its caller knows that it failed: that is confirmed, and was not returned */
 } bridge_proof;
 
+/* The outcome, as the log and `where` name it; NULL for none, and for a dead letter, which has its reason. */
+const char *bridge_proof_name(bridge_proof proof);
+
 enum {
         BRIDGE_ERROR_BYTES = 1024, /* with 200 characters of an answer */
         BRIDGE_ANSWER_HEADERS_BYTES = 512,

@@ -90,6 +90,19 @@ def test_what_a_paused_route_has_fetched_is_found_and_says_what_it_waits_for(bus
     assert bridge.drain() == 0
 
 
+def test_what_a_busy_route_has_fetched_waits_for_one_of_its_requests(bus, api, start):
+    gate = api.hold()
+    bridge = start(concurrency=2)
+    bus.publish(*map(notification, (1, 2, 3)))
+    api.requests.wait_for(2)
+    Admin(bridge).wait_for('/events/id-3', lambda answer: answer.json())
+    (fetched,), _ = where(bridge, 'id-3')
+    assert (fetched['place'], fetched['because']) == ('fetched', 'concurrency')
+    gate.answer(200, 200, 200)
+    api.answered.wait_for(3)
+    assert bridge.drain() == 0
+
+
 def test_what_several_paused_routes_share_is_told_as_no_single_ones(bus, api, start_bridge):
     admin = {'listen': f'127.0.0.1:{process.free_port()}'}
     bridge = start_bridge(bridge_config(bus.url(), route(api.url, name='a'), route(api.url, name='b'), admin=admin)).ready()
