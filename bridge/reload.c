@@ -67,7 +67,7 @@ static void reading_free(void *arg)
 }
 
 /* `told`: the log has this error already, with those that come with it. */
-static int load(cel_ctx *ctx, const bridge_reloader *re, const char *told, bridge_config **ret_config)
+static int load_config(cel_ctx *ctx, const bridge_reloader *re, const char *told, bridge_config **ret_config)
 {
         const char *path = re->path;
         size_t n = strlen(path) + 1;
@@ -92,15 +92,10 @@ static int load(cel_ctx *ctx, const bridge_reloader *re, const char *told, bridg
 
 /* --- Taking it over --------------------------------------------------------------------------- */
 
-static bool is_nothing(const bridge_changes *changes)
-{
-        return changes->changed + changes->added + changes->removed + changes->refused == 0;
-}
-
 static int read_and_replace(cel_ctx *ctx, bridge_reloader *re, const char *told, bridge_changes *changes)
 {
         bridge_config *config = NULL;
-        int r = load(ctx, re, told, &config);
+        int r = load_config(ctx, re, told, &config);
 
         if (r < 0)
                 return r;
@@ -115,54 +110,41 @@ static int read_and_replace(cel_ctx *ctx, bridge_reloader *re, const char *told,
 
 typedef enum cause { ASKED, FILE_CHANGED, AGAIN } cause;
 
-static void tell(const bridge_reloader *re, cause why, const bridge_changes *changes)
-{
-        if (why == FILE_CHANGED && is_nothing(changes) && !*re->fleet->newer_waits)
-                return;
-        cel_info(NULL, "BRIDGE-RELOADED",
-                 "generation %u: %zu routes as before, %zu changed, %zu new, %zu removed, %zu refused",
-                 re->fleet->generation->number, changes->same, changes->changed, changes->added,
-                 changes->removed, changes->refused);
-}
-
-/* Say once why it has to wait. */
-static void tell_failure(bridge_reloader *re, cause why, const char *text)
-{
-        char *told = re->fleet->newer_waits;
-
-        if (why != AGAIN || strcmp(told, text) != 0)
-                cel_error(NULL, "BRIDGE-RELOAD-FAILED", "%s; all goes on as before", text);
-        snprintf(told, sizeof(re->fleet->newer_waits), "%s", text);
-}
-
 static void reload_locked(cel_ctx *ctx, bridge_reloader *re, cause why)
 {
         uint64_t file = cel__file_state(re->path, false);
-        bridge_changes changes;
+        char *waits = re->fleet->newer_waits;
+        bridge_changes changes = {0};
 
-        if (why == AGAIN && !*re->fleet->newer_waits)
+        if (why == AGAIN && !*waits)
                 return;
         if (why == AGAIN && file != re->file) {
-                snprintf(re->fleet->newer_waits, sizeof(re->fleet->newer_waits),
+                snprintf(waits, sizeof(re->fleet->newer_waits),
                          "its file has changed since it was read, and SIGHUP has it read again");
                 return;
         }
         re->file = file;
         if (why != AGAIN)
                 bridge_systemd_tell_reloading();
-        int r = read_and_replace(ctx, re, why == AGAIN ? re->fleet->newer_waits : "", &changes);
+        int r = read_and_replace(ctx, re, why == AGAIN ? waits : "", &changes);
         if (why != AGAIN)
                 bridge_systemd_tell("READY=1");
         bridge_journal_change(re->fleet->journal);
         if (r == CEL_ECANCELED)
                 return; /* the bridge stops */
         re->fleet->refused += r < 0 && why != AGAIN;
-        if (r < 0) {
-                tell_failure(re, why, cel_ctx_error_text(ctx, r));
-                return;
-        }
-        tell(re, why, &changes);
-        *re->fleet->newer_waits = '\0';
+        const char *text = r < 0 ? cel_ctx_error_text(ctx, r) : "";
+        bool is_news = changes.changed + changes.added + changes.removed + changes.refused > 0 || *waits;
+
+        if (r < 0 && (why != AGAIN || strcmp(waits, text) != 0)) /* say once why it has to wait */
+                cel_error(NULL, "BRIDGE-RELOAD-FAILED", "%s; all goes on as before", text);
+        else if (r >= 0 && (why != FILE_CHANGED || is_news))
+                cel_info(
+                        NULL, "BRIDGE-RELOADED",
+                        "generation %u: %zu routes as before, %zu changed, %zu new, %zu removed, %zu refused",
+                        re->fleet->generation->number, changes.same, changes.changed, changes.added,
+                        changes.removed, changes.refused);
+        snprintf(waits, sizeof(re->fleet->newer_waits), "%s", text);
 }
 
 static void reload(cel_ctx *ctx, bridge_reloader *re, cause why)

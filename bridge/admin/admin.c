@@ -216,7 +216,7 @@ static void get_status(call *c)
         cel_event_set(c->watch->scraped); /* which has the queues looked at for the next time */
 }
 
-static void pause(call *c, bool pause)
+static void pause_route(call *c, bool pause)
 {
         if (c->any.entry) {
                 bridge_entry_pause(c->ctx, c->any.entry, pause);
@@ -229,12 +229,12 @@ static void pause(call *c, bool pause)
 
 static void post_pause(call *c)
 {
-        pause(c, true);
+        pause_route(c, true);
 }
 
 static void post_resume(call *c)
 {
-        pause(c, false);
+        pause_route(c, false);
 }
 
 static void post_probe(call *c)
@@ -460,7 +460,7 @@ struct bridge_admin_server {
         bool probes_only;
 };
 
-static void refuse(bridge_http_answer *answer, int status, const char *why)
+static void refuse_request(bridge_http_answer *answer, int status, const char *why)
 {
         answer->status = status;
         bridge_text_puts(&answer->fields, "Content-Type: text/plain\r\n");
@@ -511,7 +511,7 @@ static void put_fields(bridge_text *fields, const bridge_admin_answer *answer)
                 bridge_text_printf(fields, "Allow: %s\r\n", answer->allow);
 }
 
-static void handle(cel_ctx *ctx, const bridge_admin_server *server, bridge_http_request *request)
+static void handle_request(cel_ctx *ctx, const bridge_admin_server *server, bridge_http_request *request)
 {
         bridge_http_answer *answer = &request->answer;
         /* HTTP/1.0 needs none, and browsers send one. */
@@ -524,10 +524,11 @@ static void handle(cel_ctx *ctx, const bridge_admin_server *server, bridge_http_
         bridge_admin_answer said;
 
         if (server->is_loopback && host && !bridge_admin_host_is_plain(host)) {
-                refuse(answer, 403, "Ask for this host as localhost, or by its address.");
+                refuse_request(answer, 403, "Ask for this host as localhost, or by its address.");
         } else if (!bridge_percent_decode(request->head.path) ||
                    !read_query(request->head.query, &asked.query)) {
-                refuse(answer, 400, "The path or its query has a % without two digits behind it, or %00.");
+                refuse_request(answer, 400,
+                               "The path or its query has a % without two digits behind it, or %00.");
         } else if (bridge_http_read_body(ctx, request, &body, SIZE_MAX) == 0) {
                 asked.body = body.bytes;
                 bridge_admin_handle(ctx, server->watch, &asked, &said);
@@ -541,9 +542,9 @@ static void handle(cel_ctx *ctx, const bridge_admin_server *server, bridge_http_
 static void answer_request(cel_ctx *ctx, bridge_http_request *request, void *server)
 {
         if (!request->refusal)
-                handle(ctx, server, request);
+                handle_request(ctx, server, request);
         if (request->refusal)
-                refuse(&request->answer, request->refusal, request->why);
+                refuse_request(&request->answer, request->refusal, request->why);
         bridge_http_send(ctx, request);
 }
 
@@ -559,7 +560,7 @@ static int listen_at(cel_ctx *ctx, const bridge_admin_address *address, cel_list
         return r;
 }
 
-static int start(cel_ctx *ctx, bridge_admin_server *server, const char *where)
+static int start_server(cel_ctx *ctx, bridge_admin_server *server, const char *where)
 {
         const bridge_http_options options = {.name = server->probes_only ? "probes" : "admin",
                                              .on_request = answer_request,
@@ -594,7 +595,7 @@ int bridge_admin_server_open(cel_ctx *ctx, bridge_watch *watch, const char *list
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         server->watch = watch;
         server->probes_only = probes_only;
-        int r = start(ctx, server, listen_at);
+        int r = start_server(ctx, server, listen_at);
         if (r < 0) {
                 bridge_admin_server_close(server);
                 return r;

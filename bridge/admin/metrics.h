@@ -36,9 +36,11 @@ struct bridge_metric {
 /* Put what it is, before its samples. */
 void bridge_metric_put_head(bridge_text *to, const bridge_metric *metric);
 
-/* Put one sample: labels are pairs of name and value, then NULL.  */
-void bridge_metric_put(bridge_text *to, const bridge_metric *metric, double value, ...)
-        __attribute__((sentinel));
+/* Put one sample: labels are pairs of name and value, then NULL. */
+#define bridge_metric_put(to, metric, value, ...) \
+        bridge_metric_put_labelled(to, metric, value, (const char *const[]){__VA_ARGS__})
+void bridge_metric_put_labelled(bridge_text *to, const bridge_metric *metric, double value,
+                                const char *const *labels);
 
 /* Put the samples of a histogram. `route` and `phase` are labels, or NULL. */
 void bridge_metric_put_histogram(bridge_text *to, const bridge_metric *metric,

@@ -5,7 +5,6 @@
 #include "bridge/admin/metrics.h"
 
 #include <math.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -34,59 +33,32 @@ static void put_label(bridge_text *to, bool first, const char *name, const char 
         bridge_text_puts(to, "\"");
 }
 
-static void put_digits(bridge_text *to, uint64_t n)
-{
-        char digits[CEL__DIGITS_BYTES];
-
-        bridge_text_put(to, digits, cel__digits(n, digits));
-}
-
 static void put_value(bridge_text *to, double value)
 {
         const double whole_max = 1e15;
+        char digits[CEL__DIGITS_BYTES];
 
         bridge_text_puts(to, " ");
         if (isnan(value))
                 bridge_text_puts(to, "NaN");
         else if (value >= 0 && value < whole_max && value == (double)(uint64_t)value)
-                put_digits(to, (uint64_t)value);
+                bridge_text_put(to, digits, cel__digits((uint64_t)value, digits));
         else
                 bridge_text_printf(to, "%.15g", value);
         bridge_text_puts(to, "\n");
 }
 
-void bridge_metric_put(bridge_text *to, const bridge_metric *metric, double value, ...)
+/* `part` is what the name ends in. `labels` are pairs of name and value, then NULL; one without a value is left out. */
+static void put_sample(bridge_text *to, const bridge_metric *metric, const char *part, double value,
+                       const char *const *labels)
 {
-        const char *name;
-        bool first = true;
-        va_list labels;
-
-        if (metric->is_sparse && value == 0)
-                return;
-        put_name(to, metric);
-        va_start(labels, value);
-        while ((name = va_arg(labels, const char *))) {
-                put_label(to, first, name, va_arg(labels, const char *));
-                first = false;
-        }
-        va_end(labels);
-        if (!first)
-                bridge_text_put(to, "}", 1);
-        put_value(to, value);
-}
-
-/* One of the samples that a histogram consists of; `part` is what its name ends in. Labels that are NULL are left out. */
-static void put_part(bridge_text *to, const bridge_metric *metric, const char *part, double value,
-                     const char *bound, const char *route, const char *phase)
-{
-        const char *const labels[][2] = {{"le", bound}, {"route", route}, {"phase", phase}};
         bool first = true;
 
         put_name(to, metric);
         bridge_text_puts(to, part);
-        for (size_t i = 0; i < sizeof(labels) / sizeof(labels[0]); i++)
-                if (labels[i][1]) {
-                        put_label(to, first, labels[i][0], labels[i][1]);
+        for (; *labels; labels += 2)
+                if (labels[1]) {
+                        put_label(to, first, labels[0], labels[1]);
                         first = false;
                 }
         if (!first)
@@ -94,9 +66,18 @@ static void put_part(bridge_text *to, const bridge_metric *metric, const char *p
         put_value(to, value);
 }
 
+void bridge_metric_put_labelled(bridge_text *to, const bridge_metric *metric, double value,
+                                const char *const *labels)
+{
+        if (!metric->is_sparse || value != 0)
+                put_sample(to, metric, "", value, labels);
+}
+
 void bridge_metric_put_histogram(bridge_text *to, const bridge_metric *metric,
                                  const bridge_histogram *histogram, const char *route, const char *phase)
 {
+        char bound[32];
+        const char *const labels[] = {"le", bound, "route", route, "phase", phase, NULL};
         uint64_t n = 0;
 
         for (unsigned i = 0; i <= BRIDGE_BUCKETS; i++)
@@ -105,15 +86,15 @@ void bridge_metric_put_histogram(bridge_text *to, const bridge_metric *metric,
                 return;
         n = 0;
         for (unsigned i = 0; i <= BRIDGE_BUCKETS; i++) {
-                char bound[32] = "+Inf";
-
                 n += histogram->counts[i];
                 if (i < BRIDGE_BUCKETS)
                         snprintf(bound, sizeof(bound), "%.15g", (double)metric->bounds_us[i] / 1e6);
-                put_part(to, metric, "_bucket", (double)n, bound, route, phase);
+                else
+                        strcpy(bound, "+Inf");
+                put_sample(to, metric, "_bucket", (double)n, labels);
         }
-        put_part(to, metric, "_sum", (double)histogram->sum_us / 1e6, NULL, route, phase);
-        put_part(to, metric, "_count", (double)n, NULL, route, phase);
+        put_sample(to, metric, "_sum", (double)histogram->sum_us / 1e6, labels + 2);
+        put_sample(to, metric, "_count", (double)n, labels + 2);
 }
 
 void bridge_metric_put_head(bridge_text *to, const bridge_metric *metric)

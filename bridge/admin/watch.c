@@ -6,6 +6,7 @@
 #include "bridge/admin/routes.h"
 #include "bridge/config/uses.h"
 #include "bridge/route/opening.h"
+#include "bridge/route/source.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -34,8 +35,8 @@ static void backlog_fini(bridge_backlog *backlog)
         *backlog = (bridge_backlog){0};
 }
 
-static int look_at(cel_ctx *ctx, const bridge_broker *broker, const char *name, const char *use,
-                   bridge_backlog *backlog)
+static int add_to_backlog(cel_ctx *ctx, const bridge_broker *broker, const char *name, const char *use,
+                          bridge_backlog *backlog)
 {
         bridge_backlog_queue queue = {.use = use};
         CEL_WITHIN_MS(ctx, QUEUE_MS_MAX);
@@ -68,23 +69,12 @@ static int look_at_used(cel_ctx *ctx, const bridge_broker *broker, const bridge_
 
         for (size_t i = 0; i < uses->n && r >= 0; i++)
                 if (bridge_uses_is_first(uses, i) && !uses->all[i].spare && !uses->all[i].filled)
-                        r = look_at(ctx, broker, uses->all[i].name,
-                                    uses->all[i].consumed ? "source"
-                                    : uses->all[i].route  ? "dead_letter"
-                                                          : "parked",
-                                    backlog);
+                        r = add_to_backlog(ctx, broker, uses->all[i].name,
+                                           uses->all[i].consumed ? "source"
+                                           : uses->all[i].route  ? "dead_letter"
+                                                                 : "parked",
+                                           backlog);
         return r;
-}
-
-static bool has_own_queue(const bridge_route *route, const bridge_broker *broker)
-{
-        for (size_t i = 0; i < route->source.inlets_n; i++) {
-                const bridge_inlet *inlet = &route->source.inlets[i];
-
-                if (inlet->own && !inlet->unneeded && inlet->broker == broker)
-                        return true;
-        }
-        return false;
 }
 
 /* Look at the queues that routes have to themselves beside a source that they share. Routes may go while the broker is asked. */
@@ -95,14 +85,15 @@ static void look_at_own(cel_ctx *ctx, const bridge_broker *broker, const bridge_
         size_t n = 0;
         int r = names ? 0 : CEL_ENOMEM;
 
-        for (size_t i = 0; i < fleet->routes_n && r >= 0; i++)
-                if (has_own_queue(fleet->routes[i], broker)) {
-                        names[n] = strdup(fleet->routes[i]->own_queue);
-                        r = names[n++] ? 0 : CEL_ENOMEM;
-                }
+        for (size_t i = 0; i < fleet->routes_n && r >= 0; i++) {
+                const bridge_inlet *own = bridge_own_inlet(fleet->routes[i], broker);
+
+                if (own && !own->unneeded && !(names[n++] = strdup(fleet->routes[i]->own_queue)))
+                        r = CEL_ENOMEM;
+        }
         for (size_t i = 0; i < n; i++) {
                 if (r >= 0)
-                        r = look_at(ctx, broker, names[i], "parked", backlog);
+                        r = add_to_backlog(ctx, broker, names[i], "parked", backlog);
                 free(names[i]);
         }
         free((void *)names);
@@ -233,13 +224,6 @@ typedef struct remark {
         const char *one, *more;
 } remark;
 
-static const char *find(const remark *kind, bridge_any_route any)
-{
-        if (any.route)
-                return kind->find ? kind->find(any.route) : NULL;
-        return kind->find_entry ? kind->find_entry(any.entry) : NULL;
-}
-
 static void add_remarks(const bridge_watch *watch, const remark *all, size_t all_n, json_t *remarks)
 {
         for (const remark *kind = all; kind < all + all_n; kind++) {
@@ -247,7 +231,10 @@ static void add_remarks(const bridge_watch *watch, const remark *all, size_t all
                 size_t n = 0;
 
                 for (size_t i = 0; i < bridge_routes_n(watch); i++) {
-                        const char *found = find(kind, bridge_routes_get(watch, i));
+                        bridge_any_route any = bridge_routes_get(watch, i);
+                        const char *found = any.route && kind->find         ? kind->find(any.route)
+                                            : any.entry && kind->find_entry ? kind->find_entry(any.entry)
+                                                                            : NULL;
 
                         if (found && found != before && n++ < REMARKS_MAX)
                                 add_reason(remarks, kind->one, found);

@@ -135,15 +135,6 @@ static void check_park(bridge_decoder *d, const bridge_park_config *park, const 
 
 /* ---- Building and freeing. ---- */
 
-static void read_entry(bridge_decoder *d, const bridge_yaml_node *node, bridge_config *config)
-{
-        bridge_entry_config *entry = &config->entries[config->entries_n];
-        unsigned errors_before = d->report->errors_n;
-
-        bridge_read_entry(d, node, &config->transports, config->entries, config->entries_n, entry);
-        config->entries_n += bridge_all_well(d, errors_before);
-}
-
 /* Has a route from HTTP the name of another one? Of the others that has been told. */
 static void check_names(bridge_decoder *d, const bridge_yaml_node *routes)
 {
@@ -180,11 +171,17 @@ static void read_routes(bridge_decoder *d, const bridge_schema_field *field, con
                 d->memory = config->common;
                 return;
         }
-        for (const bridge_yaml_node *child = node->first; child; child = child->next)
-                if (bridge_is_entry(child))
-                        read_entry(d, child, config);
-                else
+        for (const bridge_yaml_node *child = node->first; child; child = child->next) {
+                unsigned errors_before = d->report->errors_n;
+
+                if (!bridge_is_entry(child)) {
                         bridge_read_route(d, child, config, &rivals);
+                        continue;
+                }
+                bridge_read_entry(d, child, &config->transports, config->entries, config->entries_n,
+                                  &config->entries[config->entries_n]);
+                config->entries_n += bridge_all_well(d, errors_before);
+        }
         bridge_rivals_fini(&rivals);
         if (config->entries_n > 0 && d->report->errors_n == 0)
                 check_names(d, node);

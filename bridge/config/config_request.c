@@ -176,43 +176,24 @@ static void read_headers(bridge_decoder *d, const bridge_schema_field *field, co
 
 /* ---- Signatures. ---- */
 
-static void read_signing_key(bridge_decoder *d, const bridge_yaml_node *node, bridge_target_config *to)
-{
-        bridge_signing_key **key = &to->signing_keys[to->signing_keys_n];
-
-        bridge_read_signing_key(d, node, key);
-        to->signing_keys_n += *key != NULL;
-}
-
 /* Into the whole bridge_target_config: one secret or a list. */
 static void read_secrets(bridge_decoder *d, const bridge_schema_field *field, const bridge_yaml_node *node,
                          void *target)
 {
         bridge_target_config *to = target;
+        bool is_list = node->kind == BRIDGE_YAML_LIST;
 
-        if (node->kind == BRIDGE_YAML_LIST && !bridge_check_items(d, field->key, node, (size_t)field->max))
+        if (is_list && !bridge_check_items(d, field->key, node, (size_t)field->max))
                 return;
         to->signing_keys = bridge_new(d, (size_t)field->max, sizeof(bridge_signing_key *));
-        if (!to->signing_keys)
-                return;
-        if (node->kind != BRIDGE_YAML_LIST)
-                read_signing_key(d, node, to);
-        else
-                for (const bridge_yaml_node *child = node->first; child; child = child->next)
-                        read_signing_key(d, child, to);
+        for (const bridge_yaml_node *item = is_list ? node->first : node; item && to->signing_keys;
+             item = is_list ? item->next : NULL) {
+                bridge_read_signing_key(d, item, &to->signing_keys[to->signing_keys_n]);
+                to->signing_keys_n += to->signing_keys[to->signing_keys_n] != NULL;
+        }
 }
 
 /* ---- Conditions. ---- */
-
-static void read_condition(bridge_decoder *d, const bridge_yaml_node *node, bridge_match_config *match)
-{
-        bridge_condition **condition = &match->conditions[match->conditions_n];
-
-        if (!bridge_check_kind(d, "each item of \"match\"", node, BRIDGE_YAML_TEXT))
-                return;
-        bridge_read_condition(d, node, "\"match\"", condition);
-        match->conditions_n += *condition != NULL;
-}
 
 void bridge_read_match(bridge_decoder *d, const bridge_schema_field *field, const bridge_yaml_node *node,
                        void *target)
@@ -226,8 +207,11 @@ void bridge_read_match(bridge_decoder *d, const bridge_schema_field *field, cons
         if (!bridge_check_items(d, field->key, node, CONDITIONS_MAX))
                 return;
         match->conditions = bridge_new(d, node->children_n, sizeof(bridge_condition *));
-        for (const bridge_yaml_node *item = node->first; item && match->conditions; item = item->next)
-                read_condition(d, item, match);
+        for (const bridge_yaml_node *item = node->first; item && match->conditions; item = item->next) {
+                if (bridge_check_kind(d, "each item of \"match\"", item, BRIDGE_YAML_TEXT))
+                        bridge_read_condition(d, item, "\"match\"", &match->conditions[match->conditions_n]);
+                match->conditions_n += match->conditions[match->conditions_n] != NULL;
+        }
 }
 
 /* "a.*, b.*" is a list, too. It stays as a whole as well, should there be events whose type has a comma. */

@@ -240,15 +240,6 @@ static void check_waits(bridge_decoder *d, const bridge_route_config *route, con
                                    bridge_duration(BRIDGE_HOLD_MS_MAX).text);
 }
 
-static void check_breaker(bridge_decoder *d, const bridge_route_config *route, const bridge_yaml_node *node)
-{
-        if (route->open_ms_base > route->open_ms_cap)
-                bridge_report_node(d->report, bridge_yaml_get(node, "breaker"),
-                                   "\"open\" (%s) is above \"cap\" (%s), lower \"open\" or raise \"cap\"",
-                                   bridge_duration(route->open_ms_base).text,
-                                   bridge_duration(route->open_ms_cap).text);
-}
-
 static void check_priority_glob(bridge_decoder *d, const bridge_route_config *route,
                                 const bridge_yaml_node *glob)
 {
@@ -374,7 +365,11 @@ static void check_route(bridge_decoder *d, bridge_config *config, const bridge_r
 {
         check_waits(d, route, node);
         bridge_check_target(d, &route->to, bridge_yaml_get(node, "to"));
-        check_breaker(d, route, node);
+        if (route->open_ms_base > route->open_ms_cap)
+                bridge_report_node(d->report, bridge_yaml_get(node, "breaker"),
+                                   "\"open\" (%s) is above \"cap\" (%s), lower \"open\" or raise \"cap\"",
+                                   bridge_duration(route->open_ms_base).text,
+                                   bridge_duration(route->open_ms_cap).text);
         check_priority_globs(d, route, node);
         if (!check_dead_letter(d, route, route, node))
                 return;
@@ -407,17 +402,6 @@ static void route_init(bridge_decoder *d, bridge_route_config *route)
         bridge_put_text(d, &route->to.method, "POST");
 }
 
-/* The default that depends on another key. */
-static void put_dead_letter_queue(bridge_decoder *d, bridge_route_config *route)
-{
-        char queue[BRIDGE_NAME_BYTES_MAX + 32];
-
-        if (route->dead_letter_queue)
-                return;
-        snprintf(queue, sizeof(queue), "celadon.dead.%s", route->name);
-        bridge_put_text(d, &route->dead_letter_queue, queue);
-}
-
 /* A route is another one when its brokers are. */
 static void find_transport(bridge_decoder *d, const bridge_transports_config *transports,
                            bridge_route_config *route, const bridge_yaml_node *node)
@@ -438,6 +422,7 @@ static bool read_route(bridge_decoder *d, const bridge_yaml_node *node, bridge_c
                        bridge_rivals *rivals, bridge_route_config *route)
 {
         unsigned errors_before = d->report->errors_n;
+        char queue[BRIDGE_NAME_BYTES_MAX + 32];
 
         route_init(d, route);
         route->fingerprint = bridge_fingerprint(node);
@@ -456,7 +441,9 @@ static bool read_route(bridge_decoder *d, const bridge_yaml_node *node, bridge_c
         find_transport(d, &config->transports, route, node);
         if (!bridge_all_well(d, errors_before))
                 return false;
-        put_dead_letter_queue(d, route);
+        snprintf(queue, sizeof(queue), "celadon.dead.%s", route->name);
+        if (!route->dead_letter_queue)
+                bridge_put_text(d, &route->dead_letter_queue, queue);
         route->to.auth.key = bridge_credentials_key(bridge_yaml_get(node, "to"));
         bridge_check_flow(d, route, node);
         bridge_source_settle(d, route, node);
@@ -473,15 +460,14 @@ void bridge_read_route(bridge_decoder *d, const bridge_yaml_node *node, bridge_c
                        bridge_rivals *rivals)
 {
         bridge_memory *whole = d->memory;
+        bridge_route_config *route = NULL;
 
         if (!bridge_check_kind(d, "each item of \"routes\"", node, BRIDGE_YAML_MAP))
                 return;
         d->memory = bridge_memory_new();
         d->out_of_memory |= !d->memory;
-        bridge_route_config *route =
-                d->memory && bridge_own(d, bridge_memory_ref(config->common), bridge_memory_unref)
-                        ? bridge_new(d, 1, sizeof(*route))
-                        : NULL;
+        if (d->memory && bridge_own(d, bridge_memory_ref(config->common), bridge_memory_unref))
+                route = bridge_new(d, 1, sizeof(*route));
         if (route && read_route(d, node, config, rivals, route))
                 config->routes[config->routes_n++] = route;
         else

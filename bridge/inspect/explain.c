@@ -8,6 +8,7 @@
 #include "bridge/request/rpc_event.h"
 #include "bridge/route/dead_letter.h"
 #include "bridge/route/decide.h"
+#include "bridge/route/delivery.h"
 #include "bridge/route/park.h"
 #include "bridge/yaml/schema.h"
 
@@ -24,12 +25,6 @@ enum {
 
 /* What explaining a route returns beside 1, for a request, and 0, for none. */
 enum { UNMATCHED = 2 };
-
-static void print_list(FILE *out, char *const *list)
-{
-        for (size_t i = 0; list[i]; i++)
-                fprintf(out, "%s%s", i > 0 ? ", " : "", list[i]);
-}
 
 /* --- What is sent ----------------------------------------------------------------------------- */
 
@@ -219,39 +214,23 @@ static void print_consequence(FILE *out, const bridge_config *config, const brid
         else
                 fprintf(out, "  answered %d: %s, %s\n", outcome.status,
                         bridge_class_names[outcome.verdict.class], outcome.verdict.why);
-        switch (outcome.verdict.class) {
-        case BRIDGE_OK:
-                fputs(route->verdicts.answer
-                              ? "    the event is acknowledged, unless \"answer\" says otherwise of the body\n"
-                              : "    the event is acknowledged\n",
-                      out);
-                break;
-        case BRIDGE_ROUTE:
+        bridge_class class = outcome.verdict.class;
+        if (class == BRIDGE_AUTH)
+                class = outcome.verdict.attempts_max > 0 ? BRIDGE_RETRY : BRIDGE_ROUTE;
+        if (class == BRIDGE_OK)
+                fprintf(out, "    the event is acknowledged%s\n",
+                        route->verdicts.answer ? ", unless \"answer\" says otherwise of the body" : "");
+        else if (class == BRIDGE_ROUTE)
                 print_breaker(out, route, &outcome.verdict);
-                break;
-        case BRIDGE_AUTH:
-                if (outcome.verdict.attempts_max == 0) {
-                        print_breaker(out, route, &outcome.verdict);
-                        break;
-                }
-                /* Fall through. */
-        case BRIDGE_RETRY:
-        case BRIDGE_FREE:
-        case BRIDGE_THROTTLE:
-        case BRIDGE_REJECT:
-        case BRIDGE_CLASSES_N:
+        else
                 print_course(out, config, route, &outcome);
-                break;
-        }
-        if (outcome.verdict.class != BRIDGE_OK && outcome.verdict.class != BRIDGE_REJECT &&
-            route->flow.order != BRIDGE_ORDER_NONE)
+        if (class != BRIDGE_OK && class != BRIDGE_REJECT && route->flow.order != BRIDGE_ORDER_NONE)
                 fputs("    in hand all the while, and what comes behind it waits; see order_block_max and "
                       "on_block\n",
                       out);
-        if (outcome.verdict.class == BRIDGE_THROTTLE && outcome.retry_after.given)
+        if (class == BRIDGE_THROTTLE && outcome.retry_after.given)
                 fputs("    and until then the route sends nothing else\n", out);
-        if (outcome.verdict.class == BRIDGE_RETRY ||
-            (outcome.verdict.class == BRIDGE_AUTH && outcome.verdict.attempts_max > 0))
+        if (class == BRIDGE_RETRY)
                 fputs(route->has_attempts_max
                               ? "    while the API takes other events, and also while there are none\n"
                               : "    while the API takes other events; while it takes none, the event waits, and that counts for "
@@ -269,7 +248,8 @@ static bool has_caller(const bridge_route_config *route, const bridge_event *eve
 static void print_key(FILE *out, const char *key, const char *value, char *const *globs)
 {
         fprintf(out, "  %s is \"%s\", the route takes ", key, value);
-        print_list(out, globs);
+        for (size_t i = 0; globs[i]; i++)
+                fprintf(out, "%s%s", i > 0 ? ", " : "", globs[i]);
         fputc('\n', out);
 }
 
@@ -411,22 +391,17 @@ static int explain_event(FILE *out, const bridge_config *config, const bridge_ro
         return UNMATCHED;
 }
 
-/* What came, as the source sees it. */
+/* What came, as the route reads it. */
 static int explain_message(FILE *out, const bridge_config *config, const bridge_route_config *route,
                            const cel_notification *came, const bridge_question *question)
 {
-        bridge_event event = {.notification = came, .route = route->name};
-        bridge_message message;
+        bridge_reading reading;
+        int r = bridge_reading_init(&reading, &route->from, came, NULL);
 
-        if (bridge_source_kinds[route->from.kind].has_notifications)
-                return explain_event(out, config, route, &event, question);
-        int r = bridge_message_init(&message, came);
-
-        event.notification = &message.form;
-        event.message = &message;
+        reading.event.route = route->name;
         if (r >= 0)
-                r = explain_event(out, config, route, &event, question);
-        bridge_message_fini(&message);
+                r = explain_event(out, config, route, &reading.event, question);
+        bridge_reading_fini(&reading);
         return r;
 }
 

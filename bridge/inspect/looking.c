@@ -17,7 +17,7 @@
 #include <string.h>
 
 /* Nothing else is said for ten seconds if the broker is away, so the log says why that takes long. */
-static int connect(cel_ctx *ctx, bridge_looking *l, const char *transport)
+static int reach_broker(cel_ctx *ctx, bridge_looking *l, const char *transport)
 {
         CEL_WITHIN_MS(ctx, BRIDGE_LOOK_MS_MAX);
         cel_log_level before = cel_log_get_level();
@@ -43,10 +43,20 @@ static int connect(cel_ctx *ctx, bridge_looking *l, const char *transport)
         return 0;
 }
 
-static int ask_management(cel_ctx *ctx, bridge_looking *l, const bridge_look_options *options,
-                          const char *transport)
+/* The broker refuses, and who looks goes on with the rest; or it has not answered, and is asked nothing more. */
+static int tell_failure(cel_ctx *ctx, bridge_looking *l, const char *what, int r)
 {
-        int r = bridge_management_look(ctx, options->management, transport, &l->view);
+        if (r == CEL_ECANCELED || r == CEL_ENOMEM)
+                return r;
+        if (r < 0)
+                bridge_find(l->findings, BRIDGE_WRONG, "%s: %s", what, cel_ctx_error_text(ctx, r));
+        l->findings->is_broker_away |= r == CEL_ETIMEDOUT;
+        return 0;
+}
+
+static int ask_management(cel_ctx *ctx, bridge_looking *l, const char *url, const char *transport)
+{
+        int r = bridge_management_look(ctx, url, transport, &l->view);
 
         if (r == CEL_ECANCELED || r == CEL_ENOMEM)
                 return r;
@@ -58,28 +68,6 @@ static int ask_management(cel_ctx *ctx, bridge_looking *l, const bridge_look_opt
                     l->view.version);
         bridge_judge_nodes(l->findings, l->view.nodes);
         return 0;
-}
-
-static int begin(cel_ctx *ctx, const bridge_look_options *options, bridge_findings *findings,
-                 bridge_looking *l)
-{
-        const char *transport = options->transport ? options->transport : options->config->transport;
-
-        *l = (bridge_looking){.config = options->config,
-                              .findings = findings,
-                              .is_rabbit = bridge_transport_url_is_rabbit(transport)};
-        int r = bridge_uses_init(&l->uses, l->config, NULL);
-        if (r >= 0)
-                r = connect(ctx, l, transport);
-        return r >= 0 && options->management ? ask_management(ctx, l, options, transport) : r;
-}
-
-static void end(cel_ctx *ctx, bridge_looking *l)
-{
-        if (l->transport)
-                cel_transport_close(ctx, l->transport);
-        bridge_broker_view_fini(&l->view);
-        bridge_uses_fini(&l->uses);
 }
 
 int bridge_look_at_queue(cel_ctx *ctx, cel_transport *transport, const char *name, cel_queue_state *ret_state)
@@ -205,17 +193,6 @@ static int look_at_ladder(cel_ctx *ctx, bridge_looking *l)
         return is_whole ? bridge_park_declare(ctx, l->transport, park) : 0;
 }
 
-/* The broker refuses, and who looks goes on with the rest; or it has not answered, and is asked nothing more. */
-static int tell_failure(cel_ctx *ctx, bridge_looking *l, const char *what, int r)
-{
-        if (r == CEL_ECANCELED || r == CEL_ENOMEM)
-                return r;
-        if (r < 0)
-                bridge_find(l->findings, BRIDGE_WRONG, "%s: %s", what, cel_ctx_error_text(ctx, r));
-        l->findings->is_broker_away |= r == CEL_ETIMEDOUT;
-        return 0;
-}
-
 /* Tell for each route what is there of what it needs, see needs.h, and for the ladder of parked events. */
 static int look_at_needs(cel_ctx *ctx, bridge_looking *l)
 {
@@ -250,7 +227,7 @@ static bool is_transient(const json_t *queue)
 }
 
 /* `all`: those that only others use, too, and whether somebody consumes. */
-static void judge(bridge_looking *l, const json_t *queue, bool all)
+static void judge_queue(bridge_looking *l, const json_t *queue, bool all)
 {
         const char *name = json_string_value(json_object_get(queue, "name"));
         bridge_queue_use use = bridge_uses_find(&l->uses, name ? name : "");
@@ -298,13 +275,19 @@ static void count_in_known(cel_ctx *ctx, bridge_looking *l)
 static int look_at_broker(cel_ctx *ctx, const bridge_look_options *options, bool all,
                           bridge_findings *findings)
 {
-        bridge_looking l;
-        int r = begin(ctx, options, findings, &l);
+        bridge_looking l = {.config = options->config,
+                            .findings = findings,
+                            .is_rabbit = bridge_transport_url_is_rabbit(options->transport)};
+        int r = bridge_uses_init(&l.uses, l.config, NULL);
 
+        if (r >= 0)
+                r = reach_broker(ctx, &l, options->transport);
+        if (r >= 0 && options->management)
+                r = ask_management(ctx, &l, options->management, options->transport);
         if (r >= 0)
                 r = look_at_needs(ctx, &l);
         for (size_t i = 0; i < json_array_size(l.view.queues) && r >= 0; i++)
-                judge(&l, json_array_get(l.view.queues, i), all);
+                judge_queue(&l, json_array_get(l.view.queues, i), all);
         if (r >= 0 && all && !l.view.queues && l.transport && !findings->is_broker_away)
                 count_in_known(ctx, &l);
         if (r >= 0) {
@@ -322,7 +305,10 @@ static int look_at_broker(cel_ctx *ctx, const bridge_look_options *options, bool
                         findings, BRIDGE_UNSEEN,
                         "consumer_timeout in the broker's own configuration: less than RabbitMQ's default "
                         "of 30 minutes has to fit hold_max, timeout and 10 minutes");
-        end(ctx, &l);
+        if (l.transport)
+                cel_transport_close(ctx, l.transport);
+        bridge_broker_view_fini(&l.view);
+        bridge_uses_fini(&l.uses);
         return r < 0 ? r : cel_ctx_canceled(ctx) ? CEL_ECANCELED : 0;
 }
 
@@ -355,6 +341,7 @@ static int look_at_part(cel_ctx *ctx, const bridge_look_options *options, const 
 
         if (options->config)
                 one.config = &part->config;
+        one.transport = transport;
         one.management = management_of(options, part->broker);
         if (!one.management && one.finds_management && bridge_management_find(ctx, transport, management))
                 one.management = management;

@@ -72,7 +72,7 @@ typedef struct replay {
         cel_time quiet_until, end_at;
 } replay;
 
-static int lost(cel_ctx *ctx)
+static int fail_as_lost(cel_ctx *ctx)
 {
         return cel_fail(ctx, CEL_ECLOSED,
                         "the connection was lost, and RabbitMQ has taken all letters back: run this again; "
@@ -81,7 +81,7 @@ static int lost(cel_ctx *ctx)
 
 /* --- Letters that wait ------------------------------------------------------------------------ */
 
-static void put(const replay *p, ring *l, cel_delivery *delivery, size_t bytes)
+static void ring_put(const replay *p, ring *l, cel_delivery *delivery, size_t bytes)
 {
         unsigned at = (l->first + l->n++) % p->max;
 
@@ -90,7 +90,7 @@ static void put(const replay *p, ring *l, cel_delivery *delivery, size_t bytes)
         l->bytes += bytes;
 }
 
-static cel_delivery *take(const replay *p, ring *l)
+static cel_delivery *ring_take(const replay *p, ring *l)
 {
         unsigned at = l->first;
 
@@ -103,7 +103,7 @@ static cel_delivery *take(const replay *p, ring *l)
 static void give_back_all(const replay *p, ring *l)
 {
         while (l->n > 0)
-                cel_delivery_settle(take(p, l), CEL_SETTLE_REQUEUE);
+                cel_delivery_settle(ring_take(p, l), CEL_SETTLE_REQUEUE);
         free(l->letters);
         *l = (ring){0};
 }
@@ -115,21 +115,21 @@ static bool is_lost_ring(const ring *l)
 
 /* --- Letters that come ------------------------------------------------------------------------ */
 
-static void hold(replay *p, cel_delivery *delivery)
+static void hold_letter(replay *p, cel_delivery *delivery)
 {
         cel_delivery_drop_message(delivery);
         p->held[p->held_n++] = delivery;
 }
 
 /* It stays in its queue: held until the end of the round, or as a copy if it might not survive that. */
-static void keep(cel_ctx *ctx, replay *p, cel_delivery *delivery)
+static void keep_letter(cel_ctx *ctx, replay *p, cel_delivery *delivery)
 {
         const cel_message *letter = cel_delivery_message(delivery);
 
         if (bridge_letter_renew(ctx, p->transport, letter->queue, letter, p->run))
                 cel_delivery_settle(delivery, CEL_SETTLE_ACK);
         else
-                hold(p, delivery);
+                hold_letter(p, delivery);
 }
 
 /* Once the connection was lost, all of them come again, and would be counted twice. */
@@ -161,11 +161,11 @@ static void put_in_turn(replay *p, cel_delivery *delivery)
         size_t bytes = cel_delivery_message(delivery)->body_bytes;
 
         if (p->waiting.n == 0 || p->waiting.bytes + bytes <= BYTES_MAX) {
-                put(p, &p->waiting, delivery, bytes);
+                ring_put(p, &p->waiting, delivery, bytes);
                 return;
         }
         cel_delivery_drop_message(delivery);
-        put(p, &p->later, delivery, bytes);
+        ring_put(p, &p->later, delivery, bytes);
 }
 
 static int sort_readable(cel_ctx *ctx, replay *p, cel_delivery *delivery)
@@ -173,19 +173,19 @@ static int sort_readable(cel_ctx *ctx, replay *p, cel_delivery *delivery)
         bridge_letter letter;
 
         if (bridge_letter_is_renewed(cel_delivery_message(delivery), p->run)) { /* it was counted */
-                hold(p, delivery);
+                hold_letter(p, delivery);
                 return 0;
         }
         int r = bridge_letter_init(&letter, cel_delivery_message(delivery));
         if (r < 0) {
-                hold(p, delivery);
+                hold_letter(p, delivery);
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
         }
         bool wanted = is_wanted(ctx, p, &letter);
         if (wanted && !p->options->dry_run) {
                 put_in_turn(p, delivery);
         } else {
-                keep(ctx, p, delivery);
+                keep_letter(ctx, p, delivery);
                 if (wanted) {
                         p->totals->replayed++;
                         p->options->on_letter(p->options->arg, &letter, NULL);
@@ -196,18 +196,18 @@ static int sort_readable(cel_ctx *ctx, replay *p, cel_delivery *delivery)
 }
 
 /* Put a letter where it belongs. */
-static int sort(cel_ctx *ctx, replay *p, cel_delivery *delivery)
+static int sort_letter(cel_ctx *ctx, replay *p, cel_delivery *delivery)
 {
         if (is_lost(p) ||
             p->held_n + p->waiting.n + p->later.n == p->max) { /* more than were to come: the same */
                 cel_delivery_settle(delivery, CEL_SETTLE_REQUEUE);
-                return lost(ctx);
+                return fail_as_lost(ctx);
         }
         p->coming -= p->coming > 0;
         if (cel_delivery_message(delivery))
                 return sort_readable(ctx, p, delivery);
         p->totals->others++;
-        hold(p, delivery);
+        hold_letter(p, delivery);
         return 0;
 }
 
@@ -237,7 +237,7 @@ static int take_in(cel_ctx *ctx, void *arg)
         while (r >= 0 && !is_enough(ctx, p)) {
                 r = cel_consumer_receive(ctx, p->consumer, &delivery);
                 if (r >= 0)
-                        r = sort(ctx, p, delivery);
+                        r = sort_letter(ctx, p, delivery);
                 if (r < 0)
                         snprintf(p->problem, sizeof(p->problem), "%s", cel_ctx_error_text(ctx, r));
                 p->error = r;
@@ -249,7 +249,8 @@ static int take_in(cel_ctx *ctx, void *arg)
 /* --- Letters that go -------------------------------------------------------------------------- */
 
 /* A request to stop waits for it: or else nobody would know whether the broker has it. */
-static int publish(cel_ctx *ctx, const replay *p, const cel_message *message, const bridge_letter *letter)
+static int publish_revived(cel_ctx *ctx, const replay *p, const cel_message *message,
+                           const bridge_letter *letter)
 {
         cel_auto(cel_headers) *headers = NULL;
         cel_message event = *message;
@@ -276,35 +277,28 @@ static bool is_its_own(int code)
                code == CEL_ECONFLICT;
 }
 
-static const char *why(cel_ctx *ctx, int code, const bridge_letter *letter, char text[400])
-{
-        if (code != CEL_EUNROUTABLE)
-                return cel_ctx_error_text(ctx, code);
-        snprintf(text, 400, "there is no queue \"%s\"", letter->queue);
-        return text;
-}
-
 static int replay_one(cel_ctx *ctx, replay *p, cel_delivery *delivery)
 {
         bridge_letter letter;
-        char text[400];
         int r = bridge_letter_init(&letter, cel_delivery_message(delivery));
 
         if (r < 0) {
-                hold(p, delivery);
+                hold_letter(p, delivery);
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
         }
-        r = publish(ctx, p, cel_delivery_message(delivery), &letter);
+        r = publish_revived(ctx, p, cel_delivery_message(delivery), &letter);
         if (r >= 0) {
                 p->totals->replayed++;
                 if (cel_delivery_settle(delivery, CEL_SETTLE_ACK) < 0)
-                        r = lost(ctx);
+                        r = fail_as_lost(ctx);
         } else {
-                hold(p, delivery);
+                hold_letter(p, delivery);
         }
         if (is_its_own(r)) {
                 p->totals->failed++;
-                p->options->on_letter(p->options->arg, &letter, why(ctx, r, &letter, text));
+                if (r == CEL_EUNROUTABLE)
+                        cel_fail(ctx, r, "there is no queue \"%s\"", letter.queue);
+                p->options->on_letter(p->options->arg, &letter, cel_ctx_error_text(ctx, r));
                 r = 0;
         }
         bridge_letter_fini(&letter);
@@ -318,8 +312,8 @@ static int replay_next(cel_ctx *ctx, replay *p)
         if (r < 0)
                 return r;
         if (is_lost(p))
-                return lost(ctx);
-        r = replay_one(ctx, p, take(p, &p->waiting));
+                return fail_as_lost(ctx);
+        r = replay_one(ctx, p, ring_take(p, &p->waiting));
         p->quiet_until = cel_time_add_ms(cel_ctx_now(ctx), QUIET_MS);
         return r;
 }
@@ -333,7 +327,7 @@ static void fetch_again(cel_ctx *ctx, replay *p)
 
         do {
                 bytes += p->later.letters[p->later.first].bytes;
-                cel_delivery_settle(take(p, &p->later), CEL_SETTLE_REQUEUE);
+                cel_delivery_settle(ring_take(p, &p->later), CEL_SETTLE_REQUEUE);
                 p->coming++;
         } while (p->later.n > 0 && bytes + p->later.letters[p->later.first].bytes <= BYTES_MAX);
         p->quiet_until = cel_time_add_ms(cel_ctx_now(ctx), QUIET_MS);
@@ -432,21 +426,15 @@ static int run_round(cel_ctx *ctx, replay *p, const bridge_route_config *route)
 
 /* --- All of them ------------------------------------------------------------------------------ */
 
-/* Routes may share a dead-letter queue. */
-static bool came_before(const bridge_config *config, size_t i)
-{
-        for (size_t j = 0; j < i; j++)
-                if (strcmp(config->routes[j]->dead_letter_queue, config->routes[i]->dead_letter_queue) == 0)
-                        return true;
-        return false;
-}
-
-/* Is the queue of this route to be gone through? */
+/* Is the queue of this route to be gone through? Of routes that share one, the first stands for all. */
 static bool is_asked_for(const replay *p, const bridge_config *config, size_t i)
 {
         const char *only = p->options->filter.route;
 
-        return only ? strcmp(only, config->routes[i]->name) == 0 : !came_before(config, i);
+        for (size_t j = 0; j < i && !only; j++)
+                if (strcmp(config->routes[j]->dead_letter_queue, config->routes[i]->dead_letter_queue) == 0)
+                        return false;
+        return !only || strcmp(only, config->routes[i]->name) == 0;
 }
 
 /* Which routes' queues have dead letters? Most of thousands have none, and to wait for some would take two seconds each. Returns whether all
@@ -469,29 +457,22 @@ static bool find_letters(cel_ctx *ctx, replay *p, const bridge_config *config, b
         return all;
 }
 
-static int run_rounds(cel_ctx *ctx, replay *p, const bridge_config *config)
+/* The letters at one broker. */
+static int replay_at(cel_ctx *ctx, cel_transport *transport, const bridge_config *config, void *arg)
 {
+        replay *p = arg;
         cel_auto_free bool *has_letters = calloc(config->routes_n, sizeof(*has_letters));
         int r = 0;
 
         if (!has_letters)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        p->transport = transport;
         /* A quorum queue that does not answer RabbitMQ at once counts as empty. */
         if (!find_letters(ctx, p, config, has_letters) && cel_sleep_ms(ctx, ASK_AGAIN_MS) >= 0)
                 find_letters(ctx, p, config, has_letters);
         for (size_t i = 0; i < config->routes_n && r >= 0 && p->totals->end == BRIDGE_REPLAY_DONE; i++)
                 if (has_letters[i])
                         r = run_round(ctx, p, config->routes[i]);
-        return r;
-}
-
-/* The letters at one broker. */
-static int replay_at(cel_ctx *ctx, cel_transport *transport, const bridge_config *config, void *arg)
-{
-        replay *p = arg;
-
-        p->transport = transport;
-        int r = run_rounds(ctx, p, config);
         return r < 0 ? r : p->totals->end != BRIDGE_REPLAY_DONE;
 }
 

@@ -6,21 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Set one header: as it is for an event that comes from its sender, as it was written down for one that was parked. */
-static int set_origin(cel_headers *headers, const cel_message *message, const char *name, const char *value)
+/* A header that is no text counts as not there. */
+static int read_text(const cel_message *message, const char *name, char **ret_text)
 {
-        cel_auto_free char *written = NULL;
-        int r = 0;
+        int r = cel_headers_get_str(message->headers, name, ret_text);
 
-        if (bridge_is_parked(message)) {
-                r = cel_headers_get_str(message->headers, name, &written);
-                if (r == CEL_ENOMEM)
-                        return r;
-                value = written;
-        }
-        return value && *value ? cel_headers_set_str(headers, name, value) : 0;
+        return r == CEL_ENOMEM ? r : 0;
 }
 
+/* As they are for an event that comes from its sender, as they were written down for one that was parked. */
 static int set_origins(cel_headers *headers, const cel_message *message)
 {
         const struct {
@@ -32,10 +26,17 @@ static int set_origins(cel_headers *headers, const cel_message *message)
                 {"x-celadon-origin-expiration", message->expiration},
                 {"x-celadon-origin-user-id", message->user_id},
         };
+        bool is_parked = bridge_is_parked(message);
         int r = 0;
 
-        for (size_t i = 0; i < sizeof(origins) / sizeof(origins[0]) && r >= 0; i++)
-                r = set_origin(headers, message, origins[i].name, origins[i].value);
+        for (size_t i = 0; i < sizeof(origins) / sizeof(origins[0]) && r >= 0; i++) {
+                cel_auto_free char *written = NULL;
+
+                r = is_parked ? read_text(message, origins[i].name, &written) : 0;
+                const char *value = is_parked ? written : origins[i].value;
+                if (value && *value)
+                        r = cel_headers_set_str(headers, origins[i].name, value);
+        }
         return r;
 }
 
@@ -69,13 +70,6 @@ int bridge_copy_headers(const cel_message *message, bool with_original, cel_head
                 return r;
         *ret_headers = CEL_TAKE(headers);
         return 0;
-}
-
-static int read_text(const cel_message *message, const char *name, char **ret_text)
-{
-        int r = cel_headers_get_str(message->headers, name, ret_text);
-
-        return r == CEL_ENOMEM ? r : 0;
 }
 
 int bridge_origin_init(bridge_origin *origin, const cel_message *parked)

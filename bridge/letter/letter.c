@@ -82,13 +82,6 @@ const char *bridge_instance(void)
         return instance;
 }
 
-static const char *exhausted(bridge_reason reason)
-{
-        if (reason == BRIDGE_MAX_ATTEMPTS)
-                return "attempts";
-        return reason == BRIDGE_MAX_AGE ? "age" : "";
-}
-
 static void put_times(writer *w, const bridge_attempts *attempts)
 {
         char text[BRIDGE_TIME_BYTES];
@@ -163,7 +156,10 @@ int bridge_letter_write(cel_headers *headers, const bridge_route_config *route, 
         snprintf(url, sizeof(url), "%.*s", (int)shown_n, shown);
         snprintf(print, sizeof(print), "%016llx", (unsigned long long)route->fingerprint);
         put_text(&w, "x-celadon-reason", bridge_reason_name(reason));
-        put_text(&w, "x-celadon-exhausted", exhausted(reason));
+        put_text(&w, "x-celadon-exhausted",
+                 reason == BRIDGE_MAX_ATTEMPTS ? "attempts"
+                 : reason == BRIDGE_MAX_AGE    ? "age"
+                                               : "");
         put_text(&w, "x-celadon-error", attempts->error);
         put_text(&w, "x-celadon-route", attempts->route ? attempts->route : route->name);
         put_text(&w, "x-celadon-config", print);
@@ -238,17 +234,10 @@ static int64_t read_number(const cel_message *message, const char *name)
         return cel_headers_get_int(message->headers, name, &number) == 0 ? number : 0;
 }
 
-static int read_flag(const cel_message *message, const char *name, bool *ret_flag)
-{
-        cel_auto_free char *text = NULL;
-        int r = read_text(message, name, &text);
-
-        *ret_flag = r >= 0 && (strcmp(text, "true") == 0 || strcmp(text, "1") == 0);
-        return r;
-}
-
 int bridge_letter_init(bridge_letter *letter, const cel_message *message)
 {
+        cel_auto_free char *maybe = NULL;
+
         *letter = (bridge_letter){.status = read_number(message, "x-celadon-status"),
                                   .attempts = read_number(message, "x-celadon-attempts"),
                                   .replays = read_number(message, BRIDGE_REPLAYS)};
@@ -259,7 +248,7 @@ int bridge_letter_init(bridge_letter *letter, const cel_message *message)
                      {"x-celadon-route", &letter->route},   {"x-celadon-origin-queue", &letter->queue},
                      {BRIDGE_LETTER_KEY, &letter->key},     {"x-celadon-dead-at", &letter->dead_at},
                      {BRIDGE_REPLAY_RUN, &letter->run}};
-        int r = read_flag(message, "x-celadon-maybe-delivered", &letter->maybe_delivered);
+        int r = read_text(message, BRIDGE_MAYBE, &maybe);
 
         for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]) && r >= 0; i++)
                 r = read_text(message, texts[i].name, texts[i].text);
@@ -267,6 +256,7 @@ int bridge_letter_init(bridge_letter *letter, const cel_message *message)
                 bridge_letter_fini(letter);
                 return r;
         }
+        letter->maybe_delivered = strcmp(maybe, "true") == 0 || strcmp(maybe, "1") == 0;
         if (!bridge_letter_read_time(letter->dead_at, 0, &letter->dead_ms))
                 letter->dead_ms = 0;
         return 0;

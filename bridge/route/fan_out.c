@@ -219,7 +219,7 @@ static bool is_back(const part *p)
 static bridge_delay find_delay(const part *p)
 {
         const bridge_route *route = p->route;
-        const bridge_inlet *inlet = p->sharing->inlet, *own = bridge_own_inlet(route, inlet);
+        const bridge_inlet *inlet = p->sharing->inlet, *own = bridge_own_inlet(route, inlet->broker);
 
         if (p->sharing->only)
                 return BRIDGE_DELAY_ADDRESSED;

@@ -49,7 +49,7 @@ static int make_parked_headers(const bridge_route *route, const cel_message *mes
 static int publish_parked(cel_ctx *ctx, const bridge_outgoing *out)
 {
         bridge_attempts *attempts = out->attempts;
-        bridge_inlet *own = attempts->shared ? bridge_own_inlet(out->route, attempts->shared) : NULL;
+        bridge_inlet *own = attempts->shared ? bridge_own_inlet(out->route, attempts->shared->broker) : NULL;
         int r = own && own->unneeded ? own->kind->need(ctx, own) : 0, declared = 0;
 
         if (r >= 0)

@@ -20,10 +20,10 @@ int bridge_inlet_close(cel_ctx *ctx, bridge_inlet *inlet)
                                   : cel_notification_listener_close(ctx, CEL_TAKE(inlet->listener));
 }
 
-bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_inlet *beside)
+bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_broker *broker)
 {
         for (size_t i = 0; i < route->source.inlets_n; i++)
-                if (route->source.inlets[i].own && route->source.inlets[i].broker == beside->broker)
+                if (route->source.inlets[i].own && route->source.inlets[i].broker == broker)
                         return &route->source.inlets[i];
         return NULL;
 }

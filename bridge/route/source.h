@@ -16,8 +16,8 @@ int bridge_inlet_close(cel_ctx *ctx, bridge_inlet *inlet);
 
 bool bridge_inlet_is_open(const bridge_inlet *inlet);
 
-/* The inlet of the route's own queue at the broker of another one; NULL: it has none. */
-bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_inlet *beside);
+/* The inlet of the route's own queue at this broker; NULL: it has none. */
+bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_broker *broker);
 
 /* --- At all of them ---------------------------------------------------------------------------- */
 
