@@ -73,7 +73,11 @@ static void slow_down(bridge_breaker *breaker, cel_time went, cel_time now)
         if ((breaker->cut.ns > 0 && now.ns < breaker->cut.ns + CEL_NS_PER_S) ||
             now.ns < breaker->free_until.ns)
                 return;
-        bool is_vain = breaker->rate > 0 && went.ns > breaker->cut.ns &&
+        for (size_t i = 0; i < BRIDGE_BREAKER_MEMORY_S; i++)
+                rate = breaker->taken[i] > rate ? breaker->taken[i] : rate;
+
+        /* The last cut did not help, although no more goes since than the API has taken. */
+        bool is_vain = breaker->rate > 0 && breaker->rate <= rate && went.ns > breaker->cut.ns &&
                        now.ns < breaker->cut.ns + STEADY_S * CEL_NS_PER_S;
         breaker->vain = is_vain ? breaker->vain + 1 : 0;
         if (breaker->vain == VAIN_MAX) {
@@ -81,8 +85,6 @@ static void slow_down(bridge_breaker *breaker, cel_time went, cel_time now)
                 breaker->free_until = cel_time_add_ms(now, FREE_MS);
                 return;
         }
-        for (size_t i = 0; i < BRIDGE_BREAKER_MEMORY_S; i++)
-                rate = breaker->taken[i] > rate ? breaker->taken[i] : rate;
         if (breaker->rate > 0) {
                 rate = breaker->rate < rate ? breaker->rate : rate;
                 rate = less * rate > least * breaker->rate ? rate : least / less * breaker->rate;
@@ -237,7 +239,10 @@ static bridge_blame hear_refusal(bridge_breaker *breaker, bridge_attempts *attem
                 blame.away_ms = (now.ns - breaker->since.ns) / CEL_NS_PER_MS;
         if (!blame.is_first && !blame.is_away && breaker->succeeded.ns > attempts->refused_last.ns)
                 breaker->cured -= breaker->cured / memory;
-        if (went.ns >= breaker->back.ns && !blame.is_away && (breaker->cured > 0.5 || asked_ms > 0))
+
+        /* Without a limit so far, the event's next answer decides: by then it is known how much the API takes in a second. */
+        if (went.ns >= breaker->back.ns && !blame.is_away &&
+            ((breaker->cured > 0.5 && breaker->rate > 0) || asked_ms > 0))
                 slow_down(breaker, went, now);
         if (asked_ms > 0 && breaker->rests.ns < cel_time_add_ms(now, asked_ms).ns)
                 breaker->rests = cel_time_add_ms(now, asked_ms);

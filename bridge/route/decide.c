@@ -69,12 +69,13 @@ static int64_t own_wait_ms(const bridge_route_config *config, const bridge_attem
                            const bridge_blame *blame, uint32_t random)
 {
         const bridge_durations *schedule = &config->schedule;
-        unsigned n = blame->is_passed ? attempts->blamed : attempts->n - attempts->excused;
+        bool is_own = blame->is_passed && !blame->is_away;
+        unsigned n = is_own ? attempts->blamed : attempts->n - attempts->excused;
         int64_t cap = config->backoff_ms_cap;
 
         if (schedule->n > 0)
                 return bridge_wait_about_ms(schedule->ms[n < schedule->n ? n - 1 : schedule->n - 1], random);
-        if (!blame->is_passed) {
+        if (!is_own) {
                 int64_t ms = within(blame->away_ms / OUTAGE_PART, OUTAGE_WAIT_MS_MIN, OUTAGE_WAIT_MS_MAX);
 
                 cap = within(ms, config->backoff_ms_base, cap);

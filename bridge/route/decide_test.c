@@ -278,6 +278,15 @@ TEST(retry_after_makes_a_wait_longer_and_never_shorter)
         CHECK_INT(decide(&attempts, after(500, 5000), LONGEST).wait_ms, 16000);
 }
 
+TEST(an_event_that_is_to_blame_does_not_wait_long_for_a_refusal_in_an_outage)
+{
+        const bridge_outcome failed = of_status(500);
+        const bridge_blame blame = {.is_passed = true, .is_away = true};
+        bridge_attempts attempts = {.n = 6, .counted = 6, .blamed = 6};
+
+        CHECK_INT(bridge_decide(&config, &attempts, &failed, &blame, 0, LONGEST).wait_ms, 10000);
+}
+
 TEST(retry_after_is_followed_up_to_the_routes_own_limit)
 {
         bridge_attempts attempts = {0};

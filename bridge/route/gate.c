@@ -276,8 +276,7 @@ void bridge_gate_heed(cel_ctx *ctx, bridge_route *route)
         route->of_server |= !is_reached;
         bridge_breaker_hear_others(breaker, is_reached, cel_ctx_now(ctx));
         follow_breaker(ctx, route, cel_ctx_now(ctx));
-        if (is_reached)
-                bridge_gate_wake(route);
+        bridge_gate_wake(route);
 }
 
 /* --- Before an attempt ------------------------------------------------------------------------ */
@@ -579,7 +578,10 @@ bridge_decision bridge_gate_leave(cel_ctx *ctx, bridge_route *route, bridge_wait
 
         route->repeats -= wait->repeats;
         bridge_slot_give(&route->share, &wait->slot);
-        if ((wait->repeats && route->waiting > 0) || /* for this place */
+
+        /* Refused events may wait for this slot, and doubted ones for this answer. A breaker that was open already may have a new time now. */
+        if ((wait->repeats && route->waiting > 0) ||
+            cel_ctx_now(ctx).ns < bridge_breaker_until(&route->breaker).ns ||
             (route->doubted > 0 && (route->share.taken == 0 || decision.step == BRIDGE_STEP_DONE)))
                 bridge_gate_wake(route);
         return decision;

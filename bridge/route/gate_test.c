@@ -23,6 +23,7 @@ typedef struct step {
         bridge_route *route;
         bridge_outcome outcome;
         int64_t asked_ms;
+        bridge_attempts *attempts; /* NULL: a new event */
 } step;
 
 static bridge_route *begin(world *w, size_t i, const char *url)
@@ -104,12 +105,12 @@ TEST(a_server_has_the_lowest_rate_that_one_of_its_routes_says)
 static int report(cel_ctx *ctx, void *arg)
 {
         step *s = arg;
-        bridge_attempts attempts = {0};
-        bridge_wait wait = {.attempts = &attempts, .went = cel_ctx_now(ctx)};
+        bridge_attempts fresh = {0}, *attempts = s->attempts ? s->attempts : &fresh;
+        bridge_wait wait = {.attempts = attempts, .went = cel_ctx_now(ctx)};
 
         s->outcome.chance = UINT32_MAX;
         s->outcome.retry_after = (bridge_retry_after){.given = s->asked_ms > 0, .ms = s->asked_ms};
-        bridge_gate_leave(ctx, s->route, &wait, &attempts, &s->outcome);
+        bridge_gate_leave(ctx, s->route, &wait, attempts, &s->outcome);
         return 0;
 }
 
@@ -269,6 +270,41 @@ static void hear(cel_log_level level, const char *line, void *arg)
 static void time_out(world *w, bridge_route *route)
 {
         end_request(w, route, (bridge_outcome){.verdict = {.class = BRIDGE_RETRY, .why = "timeout"}}, 0);
+}
+
+/* A request for this event ends with a 500. */
+static void refuse_event(world *w, bridge_attempts *attempts)
+{
+        step s = {.route = &w->routes[0],
+                  .outcome = {.status = 500, .verdict = {.class = BRIDGE_RETRY}},
+                  .attempts = attempts};
+
+        CHECK_RESULT(fixture_spawn(&w->f, "report", report, &s), 0);
+        fixture_advance_ms(&w->f, 1000);
+}
+
+TEST(the_log_says_whether_the_event_or_the_api_is_at_fault)
+{
+        for (unsigned is_away = 0; is_away < 2; is_away++) {
+                world *w = world_new("http://h/a", "http://h/b");
+                bridge_attempts bad = {.error = "answered 500"};
+                ear e = {.id = is_away ? "the API takes nothing"
+                                       : "the API refuses 1 event (answered 500) and takes all others",
+                         .route = "route=a "};
+
+                w->configs[0].dead_letter_queue = (char *)"dead";
+                cel_log_set_sink(hear, &e);
+                fixture_advance_ms(&w->f, 1000);
+                refuse_event(w, &bad);
+                refuse_event(w, &bad);
+                CHECK_INT(e.n, 0);
+                for (unsigned i = 0; i < 9; i++)
+                        answer(w, &w->routes[0], is_away ? 500 : 200);
+                refuse_event(w, &bad);
+                CHECK_INT(e.n, 1);
+                cel_log_set_sink(NULL, NULL);
+                world_free(w);
+        }
 }
 
 TEST(a_route_that_goes_on_failing_is_told_although_it_had_just_recovered)

@@ -44,8 +44,11 @@ static const struct {
         {"limit-403-says-1s", "steady-1"},
         {"flapping-404", "steady"},
         {"fails-20%-by-chance", "steady"},
+        {"fails-20%-by-chance", "bursts"},
         {"*-deployed", "steady"},
         {"ends-idle", "steady"},
+        {"pair-63", "bursts-1"}, /* an outage that begins with a 401 on a quiet route */
+        {"pair-70", "order"},    /* a limit, with 403, after an outage */
 };
 
 typedef struct run {
