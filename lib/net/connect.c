@@ -1,39 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Design notes. The addresses of a name are tried side by side, as RFC 8305 has it: the next attempt begins when one has failed, or after
- * 250 ms, and the first connection that is made counts. So an address that does not answer costs 250 ms, and not the time for all. */
+ * 250 ms, and the first connection that is made counts. So an address that does not answer costs 250 ms, and not the time for all.
+ *
+ * This file has one function for others, so that a world of tests can link its own in place of it. */
 #include "net/resolve.h"
 #include "net/streams.h"
 #include "rt/ctx.h"
 #include "rt/fork.h"
 
 #include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <poll.h>
-#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 enum { NEXT_MS = 250 }; /* then the next address is tried as well */
-
-/* The same settings as oslo.messaging's peers have: dead peers are noticed, small frames leave at once. */
-void cel__tcp_set_options(int fd)
-{
-        static const struct {
-                int level, name, value;
-        } options[] = {
-                {SOL_SOCKET, SO_KEEPALIVE, 1},   {IPPROTO_TCP, TCP_NODELAY, 1},
-                {IPPROTO_TCP, TCP_KEEPIDLE, 60}, {IPPROTO_TCP, TCP_KEEPINTVL, 10},
-                {IPPROTO_TCP, TCP_KEEPCNT, 9},
-        };
-
-        for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++)
-                setsockopt(fd, options[i].level, options[i].name, &options[i].value,
-                           sizeof(options[i].value));
-}
 
 /* --- Attempts --------------------------------------------------------------------------------- */
 
@@ -149,30 +133,5 @@ int cel__tcp_connect_any(cel_ctx *ctx, const char *host, uint16_t port, const ce
                 close(fd);
         else
                 cel__fork_own_socket(fd);
-        return r;
-}
-
-int cel__tcp_connect(cel_ctx *ctx, const char *host, uint16_t port, cel__stream **ret_stream)
-{
-        cel__address addresses[CEL__ADDRESSES_MAX];
-        int r = cel__call_begin(ctx, "connect");
-
-        if (r >= 0)
-                r = cel__resolve(ctx, host, port, CEL__NAMES_GOOD_MS, addresses);
-        return r < 0 ? r : cel__tcp_connect_any(ctx, host, port, addresses, r, ret_stream);
-}
-
-int cel_tcp_connect(cel_ctx *ctx, const char *host, uint16_t port, cel_stream **ret_stream)
-{
-        char name[CEL__STREAM_NAME_BYTES];
-        cel__stream *below;
-
-        int r = cel__tcp_connect(ctx, host, port, &below);
-        if (r < 0)
-                return r;
-        snprintf(name, sizeof(name), "%.255s port %u", host, port);
-        r = cel__stream_wrap(below, name, ret_stream);
-        if (r < 0)
-                cel__stream_free(below);
         return r;
 }
