@@ -161,8 +161,9 @@ static int call_api(cel_ctx *ctx, bridge_route *route, cel_request *request, con
                 r = bridge_call(ctx, route, came->notification, http, attempts);
         if (r < 0)
                 return r;
-        return attempts->caller->ok ? reply_with_answer(request, route, attempts->caller)
-                                    : fail_as_answered(request, route, attempts);
+        bool has_result = attempts->caller->ok && attempts->caller->answer; /* a 2xx may break off */
+        return has_result ? reply_with_answer(request, route, attempts->caller)
+                          : fail_as_answered(request, route, attempts);
 }
 
 static void free_answer(void *answer)

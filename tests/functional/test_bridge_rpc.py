@@ -9,7 +9,7 @@ import time
 import amqp
 import pytest
 
-from parts import PATIENCE_S, Admin, Outcome, PythonCaller, bridge_config, poll, route
+from parts import PATIENCE_S, Admin, FaultServer, Outcome, PythonCaller, bridge_config, faults, poll, route
 from parts.proxy import AmqpProxy, hold
 
 EXCHANGE = 'x'  # of PythonCaller
@@ -73,6 +73,15 @@ def test_calls_become_requests_and_answers_results_or_failures(bus, api, start_b
     assert len(api.requests) == 12  # none twice
     assert bridge.drain() == 0
     assert bus.queue(DEAD)[:2] == (0, 0)
+
+
+def test_a_2xx_that_breaks_off_is_a_failure_for_its_caller(bus, start_bridge, caller):
+    with FaultServer() as api:
+        bridge = start_bridge(bridge_config(bus.url(), rpc(api))).ready()
+        for fault in faults.close_inside_head, faults.close_inside_body, faults.wrong_chunks:
+            api.behave(fault)
+            assert caller.call('state').error[0] == 'RemoteError'
+        assert bridge.drain() == 0
 
 
 def test_a_parked_cast_may_come_back_before_its_confirm(bus, api, start_bridge, caller):
