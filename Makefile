@@ -5,9 +5,10 @@ KILLS = 100
 REQUESTS = 100000
 RELOADS = 200
 STALL_MS = 40
+SEEDS = 200
 PREFIX = /usr/local
 
-.PHONY: all install uninstall deb check-deb image wheel archive release docs test test-all test-image test-quick test-brokers test-debian13 test-arm64 test-oslo test-openstack demo demo-deaf check format fuzz bench bench-micro bench-rpc bench-agents bench-bus bench-http bench-memcached bench-routes soak soak-bridge soak-bus soak-http soak-memory soak-python soak-tests test-programs weather clean help
+.PHONY: all install uninstall deb check-deb image wheel archive release docs test test-all test-image test-quick test-brokers test-debian13 test-arm64 test-oslo test-openstack demo demo-deaf check format fuzz bench bench-micro bench-rpc bench-agents bench-bus bench-http bench-memcached bench-routes soak soak-bridge soak-bus soak-http soak-memory soak-python soak-tests test-programs world weather simulate clean help
 
 all: ## build into build/
 	@tools/setup build
@@ -121,10 +122,15 @@ bench bench-micro bench-rpc bench-http bench-memcached bench-agents bench-bus be
 	@$(MAKE) --no-print-directory all
 	@bench/$(or $(patsubst bench-%,%,$(filter bench-%,$@)),run)
 
-weather: ## the bridge in all weathers of an API: WEATHER='down-*' LOAD=steady SEED=1 PAIRS=100 TRACE=1
+world: # the programs of the two below
 	@tools/setup build test
 	@$(MAKE) --no-print-directory all WANTED=libceladon.a
-	@log=$$(meson configure build -Dtests=true && ninja -C build tests/weather) || { echo "$$log"; exit 1; }
+	@log=$$(meson configure build -Dtests=true && ninja -C build tests/weather tests/simulate) || { echo "$$log"; exit 1; }
+
+simulate: world ## bridges and a broker in memory, with faults by SEEDS=200 new seeds, or those FROM=1 on; SEED=1 tells the story of one
+	@build/tests/simulate $(if $(SEED),--seed '$(SEED)',--seeds '$(SEEDS)' $(FROM:%=--from '%'))
+
+weather: world ## the bridge in all weathers of an API: WEATHER='down-*' LOAD=steady SEED=1 PAIRS=100 TRACE=1
 	@build/tests/weather $(LOAD:%=--load '%') $(SEED:%=--seed %) $(PAIRS:%=--pairs %) $(if $(TRACE),--trace) $(WEATHER:%='%')
 
 soak: ## is memory steady over CALLS=2000000 RPC calls?

@@ -57,11 +57,22 @@ test('glib_test',
 shared_library('asyncio_agent', 'foreign/asyncio_agent.c', name_prefix: '', dependencies: celadon)
 
 # The bridge in all weathers of an API. What its clock, its chance and its connections are, is said by functions of its own in place of the
-# library's: see weather/world.h.
+# library's: see world/world.h.
 weather = executable('weather', 'weather/api.c', 'weather/goals.c', 'weather/history.c', 'weather/ideal.c', 'weather/main.c', 'weather/run.c',
-                     'weather/weather.c', 'weather/world.c', link_args: quick_linker, include_directories: internal, dependencies: bridge)
+                     'weather/weather.c', 'world/world.c', link_args: quick_linker, include_directories: internal, dependencies: bridge)
 test('weather', weather, args: '--held', suite: ['bridge', 'not-for-valgrind'], timeout: 300)
 test('weather_goals', weather, args: '--ideal', suite: ['bridge', 'not-for-valgrind'], timeout: 300)
+
+# Bridges, a broker in memory and faults by seed, in the same world: see world/simulation.h.
+world_broker = static_library('world_broker', 'world/broker.c', 'world/vhost.c', include_directories: internal, dependencies: celadon)
+executable('world_broker', 'world/serve.c', link_with: world_broker, link_args: quick_linker, include_directories: internal, dependencies: celadon)
+simulate = executable('simulate', 'world/bridges.c', 'world/faults.c', 'world/ledger.c', 'world/network.c', 'world/plan.c', 'world/receiver.c',
+                      'world/senders.c', 'world/simulate.c', 'world/simulation.c', 'world/world.c', 'support/failing_malloc.c',
+                      link_with: world_broker, include_directories: internal, dependencies: bridge,
+                      link_args: [quick_linker, '-Wl,--wrap=cel_offload,--wrap=cel_signal_wait,--wrap=cel_tcp_listen,--wrap=getpid,--wrap=gethostname'])
+# `make test-all` has two builds, and so a minute of new seeds.
+test('seeds_that_failed', simulate, args: ['--file', files('world/seeds.txt')], suite: ['bridge', 'not-for-valgrind'], timeout: 300)
+test('new_seeds', simulate, args: ['--seconds', '30'], suite: ['bridge', 'not-for-valgrind'], timeout: 300)
 
 # What every bus has to do, through the public API; tests/functional has it do so for a broker. The bus in a file needs pidfd_open().
 conformance = executable('conformance', 'conformance/notifications.c', 'conformance/queues.c', 'conformance/routing.c', 'conformance/rpc.c', 'conformance/suite.c',

@@ -70,13 +70,14 @@ EXPORT void *realloc(void *old, size_t bytes)
         return __interceptor_realloc ? __interceptor_realloc(old, bytes) : __libc_realloc(old, bytes);
 }
 
-/* The leak sanitizer knows the linker's own memory by who calls malloc(), and here that is this file. */
+/* The leak sanitizer knows the linker's own memory by who calls malloc(), and here that is this file. librabbitmq
+ * loses a page of a pool when it has no memory to note that page. */
 /* NOLINTNEXTLINE(bugprone-reserved-identifier) */
 EXPORT const char *__lsan_default_suppressions(void);
 /* NOLINTNEXTLINE(bugprone-reserved-identifier) */
 const char *__lsan_default_suppressions(void)
 {
-        return "leak:_dl_map_object_deps\n";
+        return "leak:_dl_map_object_deps\nleak:amqp_pool_alloc\n";
 }
 
 void failing_malloc_begin(int64_t n)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api.h"
 
-#include "world.h"
+#include "../world/world.h"
+#include "base/assert.h"
 
 #include <celadon/clock.h>
 #include <errno.h>
@@ -93,10 +94,11 @@ static int serve(cel_ctx *ctx, void *arg)
         return 0;
 }
 
-int api_accept(cel_ctx *ctx, void *arg, cel_stream *stream)
+int api_accept(cel_ctx *ctx, void *arg, uint16_t port, int fd)
 {
         api *a = arg;
 
+        (void)port;
         if (!a->connections)
                 return ECONNREFUSED;
         if (weather_reachable_until_ms(&a->weather, world_now_ms()) <= world_now_ms()) {
@@ -106,11 +108,9 @@ int api_accept(cel_ctx *ctx, void *arg, cel_stream *stream)
                 return ECONNREFUSED;
         }
         connection *c = malloc(sizeof(*c));
-        if (!c)
-                return ENOMEM;
-        *c = (connection){a, stream};
-        if (cel_spawn(ctx, a->connections, "api", serve, c, NULL) >= 0)
-                return 0;
-        free(c);
-        return ENOMEM;
+
+        cel_assert(c && cel_stream_from_fd(fd, "client", &c->stream) >= 0);
+        c->api = a;
+        cel_assert(cel_spawn(ctx, a->connections, "api", serve, c, NULL) >= 0);
+        return 0;
 }

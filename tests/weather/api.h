@@ -17,6 +17,6 @@ typedef struct api {
 } api;
 
 /* A world_server. */
-int api_accept(cel_ctx *ctx, void *api, cel_stream *stream);
+int api_accept(cel_ctx *ctx, void *api, uint16_t port, int fd);
 
 #endif

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "run.h"
 
+#include "../world/world.h"
 #include "api.h"
 #include "bridge/bridge.h"
-#include "world.h"
 
 #include <celadon/celadon.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "weather.h"
 
-#include "world.h"
+#include "../world/world.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Design notes. A bridge that is killed loses its cables at once, and gets no new ones. Then it is cancelled, and ends in its own time: so
+ * what it has not freed at the end of the run is a leak.
+ *
+ * The linker puts the functions __wrap_X here in the place of X, wherever a process of its own would differ from a party. */
+#include "simulation.h"
+
+#include "../support/failing_malloc.h"
+#include "base/assert.h"
+#include "bridge/bridge.h"
+#include "rt/task.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+        RESTART_MS_MIN = 100,
+        RESTART_MS_MAX = 20 * 1000,
+        ALLOCATIONS_MAX = 300,  /* of one turn, before the one that fails */
+        GOODBYE_MS = 30 * 1000, /* beside `drain`, with a broker that does not answer */
+};
+
+static const char *const configurations[BRIDGES_MAX] = {"first.yaml", "second.yaml"};
+
+static instance *working_bridge(void)
+{
+        return cel__container(world_party(), instance, party);
+}
+
+/* --- What a process would have to itself ------------------------------------------------------ */
+
+typedef struct job {
+        int (*fn)(void *arg);
+        void *arg;
+        int result;
+} job;
+
+static void run_job(void *arg)
+{
+        job *j = arg;
+
+        j->result = j->fn(j->arg);
+}
+
+/* NOLINTBEGIN(bugprone-reserved-identifier): these names are the linker's. */
+int __wrap_cel_offload(cel_ctx *ctx, cel_pool *pool, int (*fn)(void *arg), void *arg,
+                       void (*free_arg)(void *arg), int *ret_result);
+int __wrap_cel_signal_wait(cel_ctx *ctx, cel_signal_watch *watch);
+int __wrap_cel_tcp_listen(cel_ctx *ctx, const char *host, uint16_t port, cel_listener **ret_listener);
+pid_t __wrap_getpid(void);
+int __wrap_gethostname(char *name, size_t bytes);
+
+int __wrap_cel_offload(cel_ctx *ctx, cel_pool *pool, int (*fn)(void *arg), void *arg,
+                       void (*free_arg)(void *arg), int *ret_result)
+{
+        job j = {.fn = fn, .arg = arg};
+        int r = cel__task_do_on_hub(ctx, "offload", run_job, &j);
+
+        (void)pool;
+        if (r < 0)
+                free_arg(arg);
+        *ret_result = j.result;
+        return r;
+}
+
+int __wrap_cel_signal_wait(cel_ctx *ctx, cel_signal_watch *watch)
+{
+        int r = cel_event_wait(ctx, working_bridge()->hangup);
+
+        (void)watch;
+        cel_event_clear(working_bridge()->hangup);
+        return r < 0 ? r : SIGHUP;
+}
+
+int __wrap_cel_tcp_listen(cel_ctx *ctx, const char *host, uint16_t port, cel_listener **ret_listener)
+{
+        (void)host, (void)port;
+        return cel_unix_listen(ctx, working_bridge()->socket, ret_listener);
+}
+
+pid_t __wrap_getpid(void)
+{
+        return 1;
+}
+
+int __wrap_gethostname(char *name, size_t bytes)
+{
+        snprintf(name, bytes, "world");
+        return 0;
+}
+/* NOLINTEND(bugprone-reserved-identifier) */
+
+static void tell_log(cel_log_level level, const char *line, void *unused)
+{
+        instance *bridge = working_bridge();
+
+        (void)level, (void)unused;
+        if (strstr(line, "BRIDGE-READY"))
+                bridge->ready_ms = world_now_ms();
+        if (!bridge->is_killed)
+                tell(bridge->party.name, "%s", line + strcspn(line, " ") + 1);
+}
+
+void bridges_fail_allocations(instance *bridge, unsigned n)
+{
+        bridge->failures_left = n;
+        bridge->allocation = n > 0 ? 1 + (unsigned)draw_up_to(&sim.dice, ALLOCATIONS_MAX) : 0;
+        sim.was_short_of_memory = true;
+}
+
+/* Only the bridge's own allocations fail. */
+static void count_allocations(party *p, bool begins)
+{
+        instance *bridge = cel__container(p, instance, party);
+
+        if (begins)
+                failing_malloc_begin(bridge->allocation);
+        else if (failing_malloc_end() && bridge->allocation > 0)
+                bridges_fail_allocations(bridge, bridge->failures_left - 1);
+}
+
+/* --- Lives ------------------------------------------------------------------------------------ */
+
+static void tell_mistake(const char *line, void *unused)
+{
+        (void)unused;
+        tell(world_party()->name, "%s", line);
+}
+
+static void load_configuration(void *arg)
+{
+        bridge_options *options = arg;
+
+        bridge_config_load(options->path, tell_mistake, NULL, &options->config);
+}
+
+static int run_bridge(cel_ctx *ctx, void *arg)
+{
+        const instance *bridge = arg;
+        bridge_options options = {.path = configurations[bridge->place]};
+
+        cel__task_do_on_hub(ctx, "configuration", load_configuration, &options);
+        return options.config ? bridge_run(ctx, &options) : CEL_EINVAL;
+}
+
+/* A start may fail. A bridge that runs may not. */
+static void note_end(party *p, int result)
+{
+        instance *bridge = cel__container(p, instance, party);
+
+        if (!bridge->is_killed)
+                tell(p->name, "ends: %s", result < 0 ? cel_error_text(result) : "as asked");
+        if (bridge->ready_ms != INT64_MAX && !bridge->is_killed && !bridge->is_stopping)
+                fail("%s has ended, which nobody has asked it to", p->name);
+        bridge->has_ended = true;
+        cel_event_set(bridge->gone);
+}
+
+int bridges_keep(cel_ctx *ctx, void *arg)
+{
+        static unsigned lives_n;
+        instance **place = arg;
+
+        cel_log_set_sink(tell_log, NULL);
+        while (!sim.is_over) {
+                instance *bridge = calloc(1, sizeof(*bridge));
+
+                cel_assert(bridge && cel_event_new(&bridge->hangup) >= 0 &&
+                           cel_event_new(&bridge->gone) >= 0);
+                bridge->place = (unsigned)(place - sim.bridges);
+                bridge->ready_ms = INT64_MAX;
+                bridge->party.on_turn = count_allocations;
+                bridge->party.on_end = note_end;
+                snprintf(bridge->party.name, sizeof(bridge->party.name), "bridge %u", ++lives_n);
+                snprintf(bridge->socket, sizeof(bridge->socket), "socket-%u", lives_n);
+                cel__list_append(&sim.lives, &bridge->node);
+                plan_write_configuration(configurations[bridge->place], bridge->place);
+                world_join(&bridge->party, run_bridge, bridge);
+                cel_sleep_ms(ctx, 1); /* it has a runtime then */
+                *place = bridge;
+                cel_event_wait(ctx, bridge->gone);
+                *place = NULL;
+                cel_sleep_ms(ctx, RESTART_MS_MIN + draw_up_to(&sim.dice, RESTART_MS_MAX));
+        }
+        return 0;
+}
+
+/* --- Faults ----------------------------------------------------------------------------------- */
+
+void bridges_stop(instance *bridge)
+{
+        int64_t now_ms = world_now_ms(), thaw_ms = bridge->party.frozen_until_ms;
+
+        if (bridge->has_ended)
+                return;
+        bridge->is_stopping = true;
+        bridge->ends_by_ms = (thaw_ms > now_ms ? thaw_ms : now_ms) + DRAIN_MS + GOODBYE_MS;
+        cel_stop(bridge->party.runtime);
+}
+
+/* A second request to stop cancels. */
+void bridges_kill(instance *bridge, bool with_machine)
+{
+        bridge->is_killed = true;
+        bridge->party.frozen_until_ms = 0;
+        cel__list_for_each (node, &sim.cables)
+                if (cel__container(node, cable, node)->owner == bridge)
+                        network_cut(cel__container(node, cable, node), true, !with_machine);
+        bridges_stop(bridge);
+        bridges_stop(bridge);
+        cel_event_set(bridge->gone);
+}
+
+void bridges_reload(instance *bridge)
+{
+        sim.generation++;
+        plan_write_configuration(configurations[bridge->place], bridge->place);
+        cel_event_set(bridge->hangup);
+}
+
+void bridges_freeze(instance *bridge, int64_t ms)
+{
+        bridge->party.frozen_until_ms = bridge->thawed_ms = world_now_ms() + ms;
+        bridge->ends_by_ms += ms;
+}
+
+bool bridges_check_ends(void)
+{
+        bool all = true;
+
+        cel__list_for_each (node, &sim.lives) {
+                const instance *bridge = cel__container(node, instance, node);
+
+                if (!bridge->has_ended && bridge->is_stopping && world_now_ms() > bridge->ends_by_ms)
+                        fail("%s does not end, although it was %s", bridge->party.name,
+                             bridge->is_killed ? "cancelled" : "asked to");
+                all &= bridge->has_ended;
+        }
+        return all;
+}
+
+void bridges_free(void)
+{
+        cel__list_for_each (node, &sim.lives) {
+                instance *bridge = cel__container(node, instance, node);
+
+                cel_event_free(bridge->hangup);
+                cel_event_free(bridge->gone);
+                free(bridge);
+        }
+}

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A broker in memory that speaks AMQP 0-9-1 as RabbitMQ 3.10 does, as far as Celadon asks for it, and has its faults on command. Every login
+ * is right, and there is one virtual host. tests/functional/test_world_broker.py compares it with a real one.
+ *
+ * All of it is for the tasks of one loop. */
+#ifndef CEL_TESTS_WORLD_BROKER_H
+#define CEL_TESTS_WORLD_BROKER_H
+
+#include "vhost.h"
+
+#include <celadon/stream.h>
+#include <celadon/sync.h>
+
+typedef struct broker {
+        vhost vhost;
+
+        /* Faults that last until somebody takes them back. */
+        bool has_alarm;            /* see broker_set_alarm() */
+        bool is_full;              /* the store does not grow */
+        bool takes_no_connections; /* a limit is reached */
+        bool takes_no_channels;
+        const char *full_queue; /* borrowed; its messages are refused; NULL: there is none */
+
+        /* For who watches it; each may be NULL. `peer` is that of broker_serve(). */
+        void (*on_commit)(void);
+        void (*on_delivery)(void *peer, const cel_message *message);
+        void (*on_silence)(void *peer); /* two heartbeats were missed: the connection ends */
+        void (*on_refusal)(void *peer, const char *text);
+
+        /* The rest is for broker.c. */
+        cel_clock *clock;  /* borrowed */
+        cel_event *sooner; /* owned; something expires sooner than was known */
+        cel_event *calm;   /* owned; set while there is no alarm */
+        int64_t sweep_ms;  /* when something expires, as far as broker_expire() knows */
+        cel__list connections, consumers;
+        int64_t consumers_made;
+} broker;
+
+void broker_open(cel_ctx *ctx, broker *b);
+void broker_close(broker *b);
+
+/* A task that lets messages and queues expire, until it is cancelled. `arg` is the broker. */
+int broker_expire(cel_ctx *ctx, void *arg);
+
+/* Serve one client until its connection ends; then `stream` is closed. */
+void broker_serve(cel_ctx *ctx, broker *b, cel_stream *stream, void *peer);
+
+/* Whoever uses b->vhost himself does so between these two. The second one sends what is to be delivered.
+ * Errors: as store_end(). */
+void broker_begin(broker *b);
+int broker_commit(broker *b);
+
+/* --- Faults ----------------------------------------------------------------------------------- */
+
+/* End all connections at once, and lose what is not durable. */
+void broker_crash(broker *b);
+
+/* While there is an alarm, nothing more is read from a connection that publishes. */
+void broker_set_alarm(broker *b, bool has_alarm);
+
+/* Its consumers are told. */
+void broker_delete_queue(broker *b, const char *name);
+
+/* The queue's consumers get nothing more, and what they have goes back. Nobody is told. */
+void broker_forget_consumers(broker *b, const char *queue);
+
+/* Close the channels that hold messages of this queue, as after `consumer_timeout`. */
+void broker_time_out_consumers(broker *b, const char *queue);
+
+#endif

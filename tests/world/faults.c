@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Each kind of fault is a row of the table at the end. */
+#include "simulation.h"
+
+#include "base/assert.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { LASTS_MS_MAX = 150 * 1000, SHIFT_MS_MAX = 3 * 24 * 3600 * 1000, FAILURES_MAX = 12 };
+
+/* What a fault hits, as far as its kind needs that. */
+typedef struct fault {
+        int64_t ms; /* how long it lasts */
+        uint64_t dice;
+        instance *bridge;
+        cable *cable;
+        char name[NAME_BYTES]; /* of a queue or an exchange */
+} fault;
+
+static bool toss(fault *f)
+{
+        return draw_below(&f->dice, 2);
+}
+
+/* --- Connections ------------------------------------------------------------------------------ */
+
+static void end_connection(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        network_cut(f->cable, true, true);
+}
+
+static void end_half(cel_ctx *ctx, fault *f)
+{
+        bool tells_bridge = toss(f);
+
+        (void)ctx;
+        network_cut(f->cable, tells_bridge, !tells_bridge);
+}
+
+static void silence_connection(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        network_cut(f->cable, false, false);
+}
+
+static void stall_connection(cel_ctx *ctx, fault *f)
+{
+        f->cable->stalled_until_ms = world_now_ms() + f->ms;
+        cel_sleep_ms(ctx, f->ms);
+}
+
+/* --- The broker ------------------------------------------------------------------------------- */
+
+/* Casts wait in a queue that is not durable, unless it is a quorum queue. */
+static void kill_broker(cel_ctx *ctx, fault *f)
+{
+        bool with_machine = toss(f);
+
+        cel__list_for_each (node, &sim.cables)
+                if (cel__container(node, cable, node)->port == BROKER_PORT)
+                        network_cut(cel__container(node, cable, node), !with_machine, true);
+        ledger_excuse(sim.plan.source == FROM_CASTS && !sim.plan.is_quorum);
+        broker_crash(&sim.broker);
+        ledger_excuse(false);
+        sim.broker_downs++;
+        cel_sleep_ms(ctx, f->ms);
+        sim.broker_downs--;
+}
+
+static void raise_alarm(cel_ctx *ctx, fault *f)
+{
+        broker_set_alarm(&sim.broker, true);
+        cel_sleep_ms(ctx, f->ms);
+        broker_set_alarm(&sim.broker, false);
+}
+
+static void keep_set(cel_ctx *ctx, const fault *f, bool *flag)
+{
+        *flag = true;
+        cel_sleep_ms(ctx, f->ms);
+        *flag = false;
+}
+
+static void fill_store(cel_ctx *ctx, fault *f)
+{
+        keep_set(ctx, f, &sim.broker.is_full);
+}
+
+static void limit_connections(cel_ctx *ctx, fault *f)
+{
+        keep_set(ctx, f, &sim.broker.takes_no_connections);
+}
+
+static void limit_channels(cel_ctx *ctx, fault *f)
+{
+        keep_set(ctx, f, &sim.broker.takes_no_channels);
+}
+
+static void limit_queues(cel_ctx *ctx, fault *f)
+{
+        keep_set(ctx, f, &sim.broker.vhost.takes_no_queues);
+}
+
+/* --- Queues and exchanges --------------------------------------------------------------------- */
+
+static void fill_queue(cel_ctx *ctx, fault *f)
+{
+        sim.broker.full_queue = f->name;
+        cel_sleep_ms(ctx, f->ms);
+        sim.broker.full_queue = NULL;
+}
+
+static void delete_queue(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        ledger_excuse(true);
+        broker_delete_queue(&sim.broker, f->name);
+        ledger_excuse(false);
+}
+
+static void delete_exchange(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        broker_begin(&sim.broker);
+        vhost_delete_exchange(&sim.broker.vhost, f->name);
+        cel_assert(broker_commit(&sim.broker) >= 0);
+}
+
+/* The bridge takes a queue for dead letters as it is. */
+static void redeclare_dead_letters(cel_ctx *ctx, fault *f)
+{
+        cel_auto(cel_headers) *arguments = NULL;
+        cel_queue_state state;
+
+        snprintf(f->name, sizeof(f->name), "celadon.dead.a");
+        delete_queue(ctx, f);
+        cel_assert(cel_headers_new(&arguments) >= 0 &&
+                   cel_headers_set_str(arguments, "x-queue-type", "quorum") >= 0);
+        broker_begin(&sim.broker);
+        vhost_declare_queue(&sim.broker.vhost,
+                            &(cel_queue){.name = f->name, .durable = true, .arguments = arguments}, &state);
+        cel_assert(broker_commit(&sim.broker) >= 0);
+}
+
+static void delete_source(cel_ctx *ctx, fault *f)
+{
+        snprintf(f->name, sizeof(f->name), "shop");
+        delete_exchange(ctx, f);
+        snprintf(f->name, sizeof(f->name), SOURCE_QUEUE);
+        delete_queue(ctx, f);
+}
+
+/* The bridge refuses some sources with other settings, and says so. Then somebody deletes such a one again. */
+static void redeclare_source(cel_ctx *ctx, fault *f)
+{
+        const plan *p = &sim.plan;
+        bool is_agreed = p->source == FROM_CASTS || p->source == FROM_RPC_CALLS;
+        bool is_own = p->source == FROM_BINDING || p->source == FROM_NOTIFICATIONS;
+
+        delete_source(ctx, f);
+        senders_declare(true);
+        if (is_agreed || (is_own && (p->is_quorum || p->is_ordered))) {
+                cel_sleep_ms(ctx, f->ms);
+                tell("fault", "that source is deleted");
+                delete_source(ctx, f);
+        }
+}
+
+static void forget_consumers(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        broker_forget_consumers(&sim.broker, f->name);
+}
+
+static void time_out_consumers(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        broker_time_out_consumers(&sim.broker, f->name);
+}
+
+/* --- Bridges ---------------------------------------------------------------------------------- */
+
+static void kill_bridge(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        bridges_kill(f->bridge, toss(f));
+}
+
+static void stop_bridge(cel_ctx *ctx, fault *f)
+{
+        if (!f->bridge->is_stopping)
+                bridges_stop(f->bridge);
+        cel_event_wait(ctx, f->bridge->gone);
+}
+
+static void reload_bridge(cel_ctx *ctx, fault *f)
+{
+        (void)ctx;
+        bridges_reload(f->bridge);
+}
+
+static void freeze_bridge(cel_ctx *ctx, fault *f)
+{
+        bridges_freeze(f->bridge, f->ms);
+        cel_sleep_ms(ctx, f->ms);
+}
+
+static void fail_allocation(cel_ctx *ctx, fault *f)
+{
+        bridges_fail_allocations(f->bridge, 1 + draw_below(&f->dice, FAILURES_MAX));
+        cel_sleep_ms(ctx, f->ms);
+        bridges_fail_allocations(f->bridge, 0);
+}
+
+static void shift_wall_clock(cel_ctx *ctx, fault *f)
+{
+        int64_t ms = draw_up_to(&f->dice, SHIFT_MS_MAX) * (toss(f) ? 1 : -1);
+
+        (void)ctx;
+        tell("fault", "by %lld ms", (long long)ms);
+        world_shift_wall_clock_ms(ms);
+}
+
+/* --- The API ---------------------------------------------------------------------------------- */
+
+static void upset_api(cel_ctx *ctx, fault *f)
+{
+        static const char *const names[API_STATES] = {
+                [API_AWAY] = "is away",           [API_FAILING] = "answers 503",
+                [API_THROTTLING] = "answers 429", [API_HANGING] = "hangs",
+                [API_HANGING_UP] = "hangs up",    [API_BREAKING_OFF] = "breaks its answers off"};
+
+        sim.api = 1 + draw_below(&f->dice, API_STATES - 1);
+        tell("fault", "it %s", names[sim.api]);
+        cel_sleep_ms(ctx, f->ms);
+        sim.api = API_WELL;
+}
+
+/* --- Choosing --------------------------------------------------------------------------------- */
+
+typedef enum aim { AT_ALL, AT_CABLE, AT_BRIDGE, AT_QUEUE, AT_CONSUMED_QUEUE, AT_EXCHANGE } aim;
+
+/* New kinds go to the end, so that seeds stay what they were. */
+static const struct kind {
+        const char *what;
+        aim aim;
+        bool lasts;
+        void (*strike)(cel_ctx *ctx, fault *f);
+} kinds[] = {
+        {"a connection ends", AT_CABLE, false, end_connection},
+        {"a connection ends for one side", AT_CABLE, false, end_half},
+        {"a connection falls silent", AT_CABLE, false, silence_connection},
+        {"a connection stalls", AT_CABLE, true, stall_connection},
+        {"the broker is killed", AT_ALL, true, kill_broker},
+        {"the broker has an alarm", AT_ALL, true, raise_alarm},
+        {"the broker's store is full", AT_ALL, true, fill_store},
+        {"the broker takes no connections", AT_ALL, true, limit_connections},
+        {"the broker takes no channels", AT_ALL, true, limit_channels},
+        {"the broker takes no queues", AT_ALL, true, limit_queues},
+        {"a queue refuses messages", AT_QUEUE, true, fill_queue},
+        {"a queue is deleted", AT_QUEUE, false, delete_queue},
+        {"an exchange is deleted", AT_EXCHANGE, false, delete_exchange},
+        {"the source is declared otherwise", AT_ALL, false, redeclare_source},
+        {"consumers are forgotten", AT_CONSUMED_QUEUE, false, forget_consumers},
+        {"consumers time out", AT_CONSUMED_QUEUE, false, time_out_consumers},
+        {"a bridge is killed", AT_BRIDGE, false, kill_bridge},
+        {"a bridge is stopped", AT_BRIDGE, false, stop_bridge},
+        {"a bridge is reloaded", AT_BRIDGE, false, reload_bridge},
+        {"a bridge is frozen", AT_BRIDGE, true, freeze_bridge},
+        {"allocations fail", AT_BRIDGE, true, fail_allocation},
+        {"the wall clock jumps", AT_ALL, false, shift_wall_clock},
+        {"the API is unwell", AT_ALL, true, upset_api},
+        {"the queue for dead letters is declared otherwise", AT_ALL, false, redeclare_dead_letters},
+};
+
+enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) };
+
+static bool choose_cable(fault *f)
+{
+        unsigned n = 0;
+
+        cel__list_for_each (node, &sim.cables) {
+                cable *c = cel__container(node, cable, node);
+
+                if (c->port == BROKER_PORT && !c->is_silent && draw_below(&f->dice, ++n) == 0)
+                        f->cable = c;
+        }
+        if (f->cable)
+                snprintf(f->name, sizeof(f->name), "cable %u of %s", f->cable->number,
+                         f->cable->owner->party.name);
+        return f->cable;
+}
+
+static bool choose_name(fault *f, const char *query)
+{
+        sql *db = &sim.broker.vhost.store.db;
+        sql_statement names = {.text = query};
+        unsigned n = 0;
+
+        for (int r = sql_query(db, &names, ""); r > 0; r = sql_next(db, &names))
+                if (draw_below(&f->dice, ++n) == 0)
+                        snprintf(f->name, sizeof(f->name), "%s", sql_text(&names, 0));
+        sql_finalize(&names);
+        return n > 0;
+}
+
+/* Returns false if there is nothing to hit. */
+static bool take_aim(fault *f, aim at)
+{
+        switch (at) {
+        case AT_ALL:
+                return true;
+        case AT_CABLE:
+                return choose_cable(f);
+        case AT_BRIDGE:
+                f->bridge = sim.bridges[draw_below(&f->dice, sim.plan.bridges_n)];
+                if (f->bridge)
+                        snprintf(f->name, sizeof(f->name), "%s", f->bridge->party.name);
+                return f->bridge && !f->bridge->has_ended && !f->bridge->is_killed;
+        case AT_QUEUE:
+                return choose_name(f, "SELECT name FROM queues");
+        case AT_CONSUMED_QUEUE:
+                return choose_name(f, "SELECT name FROM queues WHERE id IN (SELECT queue FROM consumers)");
+        case AT_EXCHANGE:
+                return choose_name(f, "SELECT name FROM exchanges WHERE name NOT LIKE 'amq.%'");
+        }
+        return false;
+}
+
+int faults_strike(cel_ctx *ctx, void *unused)
+{
+        fault f = {.dice = (uint64_t)(world_chance(&sim.fault_dice) * 1e18)};
+        unsigned bit;
+
+        (void)unused;
+        do
+                bit = draw_below(&f.dice, 32);
+        while (!(sim.plan.faults >> bit & 1));
+        const struct kind *kind = &kinds[bit < KINDS ? bit : draw_below(&f.dice, KINDS)];
+
+        while (sim.plan.is_gentle && kind->strike != stop_bridge && kind->strike != reload_bridge)
+                kind = &kinds[draw_below(&f.dice, KINDS)];
+        f.ms = 1 + (toss(&f) ? draw_up_to(&f.dice, LASTS_MS_MAX) : draw_below(&f.dice, LASTS_MS_MAX));
+        if (!take_aim(&f, kind->aim))
+                return 0;
+        sim.totals.faults++;
+        tell("fault", "%s%s%s", kind->what, *f.name ? ": " : "", f.name);
+        kind->strike(ctx, &f);
+        if (kind->lasts)
+                tell("fault", "over: %s", kind->what);
+        return 0;
+}

@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "simulation.h"
+
+#include "base/assert.h"
+
+#include <stdio.h>
+
+enum { KEYS = 7, LARGE_BYTES_MAX = 400 * 1000 };
+
+unsigned draw_below(uint64_t *dice, unsigned n)
+{
+        return (unsigned)(world_chance(dice) * n);
+}
+
+int64_t draw_up_to(uint64_t *dice, int64_t max)
+{
+        unsigned bits = max > 0 ? 64 - (unsigned)__builtin_clzll((uint64_t)max) : 0;
+
+        return (int64_t)(world_chance(dice) * (double)((max >> draw_below(dice, bits)) + 1));
+}
+
+#define ONE_OF(dice, ...)   \
+        (const unsigned[]){ \
+                __VA_ARGS__}[draw_below(dice, sizeof((unsigned[]){__VA_ARGS__}) / sizeof(unsigned))]
+
+static const struct {
+        const char *name;
+        const char *from; /* of the routes to the API; "%s": more keys */
+        const char *to;   /* of the route from HTTP; NULL: there is none */
+} sources[SOURCES] = {
+        [FROM_QUEUE] = {"a queue", "queue: " SOURCE_QUEUE "%.0s", NULL},
+        [FROM_BINDING] = {"a binding",
+                          "binding: {exchange: shop, keys: notifications.*, queue: " SOURCE_QUEUE "%s}",
+                          NULL},
+        [FROM_NOTIFICATIONS] = {"notifications",
+                                "notifications: {exchange: shop, priorities: info, pool: " SOURCE_QUEUE "%s}",
+                                NULL},
+        [FROM_MESSAGES] = {"requests that become messages", "queue: " SOURCE_QUEUE "%.0s",
+                           "queue: " SOURCE_QUEUE},
+        [FROM_CASTS] = {"requests that become casts", "rpc: {topic: " SOURCE_QUEUE "%s}",
+                        "rpc: {topic: " SOURCE_QUEUE ", method: take, cast: true}"},
+        [FROM_PLAIN_CALLS] = {"plain calls", "queue: " SOURCE_QUEUE ", reply: true%.0s",
+                              "queue: " SOURCE_QUEUE ", reply: true"},
+        [FROM_RPC_CALLS] = {"calls by RPC", "rpc: {topic: " SOURCE_QUEUE "%s}",
+                            "rpc: {topic: " SOURCE_QUEUE ", method: take}"},
+};
+
+/* More keys of `to`. With any of them the route also has conditions, which all events meet. The first two go with batches. */
+static const char *const shapes[] = {
+        "",
+        ", transform: {pick: [/payload], set: {/copy: \"{json:/payload/key|json}\"}}",
+        ", headers: {X-Key: \"{json:/payload/key|required}\", X-Event: \"{json:/payload/event|b64|required}\"}",
+        ", cloudevents: {mode: structured, type: order, subject: \"{json:/payload/key}\"}",
+};
+
+static void draw_event(uint64_t *dice, event *e)
+{
+        bool is_refused = draw_below(dice, 100) < sim.plan.refused_percent;
+
+        e->key = draw_below(dice, KEYS);
+        e->is_bad = is_refused && draw_below(dice, 2);
+        e->is_garbled = e->is_bad && e->key == 0 && sim.plan.source == FROM_NOTIFICATIONS &&
+                        sim.plan.routes_n == 1;
+        e->refusals_left = is_refused ? 1 + draw_below(dice, 4) : 0;
+        e->padding_bytes = draw_below(dice, 100) < sim.plan.large_percent
+                                   ? (size_t)draw_up_to(dice, LARGE_BYTES_MAX)
+                                   : 0;
+}
+
+void plan_draw(uint64_t seed)
+{
+        plan *p = &sim.plan;
+        uint64_t *dice = &seed;
+
+        p->source = draw_below(dice, SOURCES);
+        p->is_quorum = draw_below(dice, 2);
+        p->is_ordered = draw_below(dice, 2) && p->source <= FROM_NOTIFICATIONS;
+        p->has_batches = draw_below(dice, 5) == 0 && p->source <= FROM_MESSAGES;
+        p->routes_n = draw_below(dice, 3) == 0 && p->source <= FROM_MESSAGES && !p->is_ordered ? 2 : 1;
+        p->bridges_n = ONE_OF(dice, 1, 2);
+        p->events_n = ONE_OF(dice, 30, 100, 100, 300, 300, EVENTS_MAX);
+        p->faults_n = ONE_OF(dice, 6, 3, 6, 6, 12, 12, 12, 18, 18, 18);
+        p->clients_n = p->source > FROM_NOTIFICATIONS ? ONE_OF(dice, 1, 4, 32) : 1;
+        p->concurrency = p->has_batches ? ONE_OF(dice, 16, 64) : ONE_OF(dice, 1, 4, 16, 64);
+        p->heartbeat_s = ONE_OF(dice, 10, 20, 60);
+        p->hold_s = ONE_OF(dice, 0, 2, 60);
+        p->refused_percent = ONE_OF(dice, 0, 5, 20);
+        p->large_percent = ONE_OF(dice, 0, 0, 0, 10);
+        p->network_ms_max = ONE_OF(dice, 0, 3, 30, 200);
+        p->answer_ms_max = ONE_OF(dice, 0, 100, 3000);
+        for (unsigned i = ONE_OF(dice, 2, 4, 8, 64); i > 0; i--)
+                p->faults |= UINT32_C(1) << draw_below(dice, 32);
+        p->is_gentle = draw_below(dice, 10) == 0;
+        for (unsigned n = 1; n <= p->events_n; n++)
+                draw_event(dice, &sim.events[n]);
+        sim.dice = seed ^ UINT64_C(0x5555555555555555);
+        sim.fault_dice = ~seed;
+        if (p->source <= FROM_MESSAGES)
+                p->shape = draw_below(dice, p->has_batches ? 2 : sizeof(shapes) / sizeof(shapes[0]));
+        tell("plan",
+             "%s%s%s%s; events: %u, routes: %u, bridges: %u, concurrency: %u, heartbeat: %u s, hold_max: %u s",
+             sources[p->source].name, p->is_quorum ? ", quorum" : "", p->is_ordered ? ", with an order" : "",
+             p->has_batches ? ", in batches" : "", p->events_n, p->routes_n, p->bridges_n, p->concurrency,
+             p->heartbeat_s, p->hold_s);
+}
+
+static void write_route(FILE *file, unsigned place, unsigned route)
+{
+        const plan *p = &sim.plan;
+        char keys[100];
+
+        if (p->source > FROM_NOTIFICATIONS)
+                snprintf(keys, sizeof(keys), ", server: bridge-%u", place);
+        else
+                snprintf(keys, sizeof(keys), "%s%s", p->is_ordered ? ", single_active_consumer: true" : "",
+                         p->is_quorum && p->source == FROM_BINDING ? ", quorum: true" : "");
+        fprintf(file, "  - name: %c\n    from: {", 'a' + route);
+        fprintf(file, sources[p->source].from, keys);
+        fprintf(file,
+                "}\n"
+                "    to: {url: \"http://127.0.0.1/%c\", timeout: %dms%s}\n"
+                "    concurrency: %u\n"
+                "    hold_max: %us\n"
+                "    backoff: {cap: 30s}\n",
+                'a' + route, TIMEOUT_MS, shapes[p->shape],
+                p->concurrency + (route == 0 ? sim.generation % 2 : 0), p->hold_s);
+        if (p->shape > 0)
+                fputs("    match: [json:/payload/key lt 100, json:/payload/event exists]\n", file);
+        if (p->is_ordered)
+                fputs("    order: key\n    order_key: \"{json:/payload/key}\"\n", file);
+        if (p->source == FROM_CASTS)
+                fputs("    on_ambiguous: retry\n", file);
+        if (p->has_batches)
+                fputs("    batch: {count: 8}\n", file);
+}
+
+/* Each generation changes the first route, and every third one the transport, so that a reload has to make new connections. */
+void plan_write_configuration(const char *path, unsigned place)
+{
+        const plan *p = &sim.plan;
+        FILE *file = fopen(path, "w");
+
+        cel_assert(file);
+        fprintf(file,
+                "transport: rabbit://127.0.0.1:%d/?heartbeat_timeout_threshold=%u%s\n"
+                "drain: %dms\n"
+                "mem_max: %dMiB\n"
+                "park: {ladder: [1s, 10s, 1m]}\n"
+                "%s"
+                "routes:\n",
+                BROKER_PORT, p->heartbeat_s - sim.generation / 3 % 2,
+                p->is_quorum ? "&rabbit_quorum_queue=true" : "", DRAIN_MS, p->large_percent ? 8 : 128,
+                sources[p->source].to ? "http: {listen: \"127.0.0.1:8090\"}\n" : "");
+        if (sources[p->source].to)
+                fprintf(file, "  - {name: in, from: {http: /in}, to: {%s, timeout: %dms}}\n",
+                        sources[p->source].to, TIMEOUT_MS);
+        for (unsigned route = 0; route < p->routes_n; route++)
+                write_route(file, place, route);
+        fclose(file);
+}

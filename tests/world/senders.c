@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A service puts its events into the store itself: its own connection is nothing that Celadon could mend. Clients ask any bridge. */
+#include "simulation.h"
+
+#include "base/assert.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+        AGAIN_MS = 2000,
+        ANSWER_BYTES_MAX = 4096,
+        PATIENCE_MS = 2 * TIMEOUT_MS + 5000, /* a request may wait for room, and then for the broker */
+        DELIVERIES_MAX = 20,                 /* RabbitMQ 4 has this limit by default */
+};
+
+/* A notification is the text of its JSON within an envelope. Returns the body, which is yours. */
+static char *make_body(unsigned n)
+{
+        const event *e = &sim.events[n];
+        json_t *value = json_pack("{s:{s:o, s:i, s:o}}", "payload", "event", json_sprintf(MARK, n), "key",
+                                  e->key, "padding", json_sprintf("%*s", (int)e->padding_bytes, ""));
+
+        if (sim.plan.source == FROM_NOTIFICATIONS && !e->is_garbled) {
+                json_object_update_new(value, json_pack("{s:o, s:o, s:s, s:s, s:s, s:s}", "message_id",
+                                                        json_sprintf("id-%u", n), "_unique_id",
+                                                        json_sprintf("unique-%u", n), "event_type", "order",
+                                                        "publisher_id", "shop", "priority", "INFO",
+                                                        "_context_auth_token", TOKEN));
+                cel_auto_free char *inner = json_dumps(value, 0);
+
+                json_decref(value);
+                value = json_pack("{s:s, s:s}", "oslo.version", "2.0", "oslo.message", inner);
+        }
+        char *body = json_dumps(value, 0);
+
+        json_decref(value);
+        return body;
+}
+
+/* --- A service -------------------------------------------------------------------------------- */
+
+void senders_declare(bool is_otherwise)
+{
+        const plan *p = &sim.plan;
+        cel_auto(cel_headers) *arguments = NULL;
+        cel_queue_state state;
+
+        cel_assert(cel_headers_new(&arguments) >= 0);
+        if (p->is_quorum) {
+                cel_headers_set_str(arguments, "x-queue-type", "quorum");
+                cel_headers_set_int(arguments, "x-delivery-limit", DELIVERIES_MAX);
+        }
+        if (p->is_ordered)
+                cel_headers_set_bool(arguments, "x-single-active-consumer", true);
+        if (is_otherwise)
+                cel_headers_set_int(arguments, "x-max-length", 10 * EVENTS_MAX);
+        broker_begin(&sim.broker);
+        if (p->source == FROM_QUEUE || is_otherwise)
+                vhost_declare_queue(
+                        &sim.broker.vhost,
+                        &(cel_queue){.name = SOURCE_QUEUE, .durable = true, .arguments = arguments}, &state);
+        if (p->source == FROM_BINDING || p->source == FROM_NOTIFICATIONS)
+                vhost_declare_exchange(&sim.broker.vhost, "shop", "topic",
+                                       (p->source == FROM_BINDING || p->is_quorum) != is_otherwise, false);
+        cel_assert(broker_commit(&sim.broker) >= 0);
+}
+
+static void publish_event(unsigned n, const char *body)
+{
+        bool is_direct = sim.plan.source == FROM_QUEUE;
+        const cel_message message = {.exchange = is_direct ? "" : "shop",
+                                     .routing_key = is_direct ? SOURCE_QUEUE : "notifications.info",
+                                     .content_type = "application/json",
+                                     .delivery_mode = 2,
+                                     .body = body,
+                                     .body_bytes = strlen(body)};
+
+        if (sim.broker_downs > 0)
+                return;
+        senders_declare(false);
+        broker_begin(&sim.broker);
+        int r = store_publish(&sim.broker.vhost.store, &message, true);
+
+        tell("service", "publishes " MARK "%s", n, r < 0 ? ", and no queue takes it" : "");
+        cel_assert(broker_commit(&sim.broker) >= 0);
+        if (r >= 0)
+                ledger_note_accepted(n);
+}
+
+/* --- Clients ---------------------------------------------------------------------------------- */
+
+/* Send the request, and read all that comes. Returns 0 when the bridge has closed the connection. */
+static int exchange_request(cel_ctx *ctx, const instance *bridge, const char *body,
+                            char answer[ANSWER_BYTES_MAX])
+{
+        cel_auto(cel_stream) *stream = NULL;
+        CEL_WITHIN_MS(ctx, PATIENCE_MS);
+        size_t n = (size_t)snprintf(
+                answer, ANSWER_BYTES_MAX,
+                "POST /in HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
+                strlen(body));
+        int r = cel_unix_connect(ctx, bridge->socket, &stream);
+
+        if (r >= 0 && cel_stream_write_all(ctx, stream, answer, n) >= 0)
+                cel_stream_write_all(ctx, stream, body, strlen(body));
+        for (n = 0; r >= 0 && (r = cel_stream_read(ctx, stream, answer + n, ANSWER_BYTES_MAX - 1 - n)) > 0;)
+                n += (size_t)r;
+        answer[n] = '\0';
+        return r;
+}
+
+static void take_answer(unsigned n, const instance *bridge, int64_t began_ms, const char *answer)
+{
+        int status = *answer ? (int)strtol(answer + strlen("HTTP/1.1 "), NULL, 10) : 0;
+        const char *body = strstr(answer, "\r\n\r\n"), *rest = body ? body : "";
+        unsigned named = ledger_find_mark(&rest);
+
+        tell("client", "%s answers " MARK " with %d %s", bridge->party.name, n, status,
+             body ? body + strlen("\r\n\r\n") : "");
+        if (body && strstr(body, "HTTP/1.1 "))
+                fail("the request for " MARK " has two answers", n);
+        if (named != n && (named != 0 || status == 200))
+                fail("the caller of " MARK " has the answer to " MARK, n, named);
+        if (status / 100 == 4 && status != 408 && status != 429 && !sim.events[n].is_bad)
+                fail("the request for " MARK " is blamed, and nothing is wrong with it", n);
+        if (sim.plan.is_gentle && !bridge->is_stopping && bridge->ready_ms < began_ms && status != 202 &&
+            !plan_has_calls())
+                fail("the request for " MARK " has failed, although nothing has gone wrong", n);
+        if (status == 202)
+                ledger_note_accepted(n);
+        sim.events[n].is_answered = plan_has_calls() &&
+                                    (status == 200 || (status > 0 && sim.events[n].is_bad));
+}
+
+static void request_event(cel_ctx *ctx, unsigned n, const char *body)
+{
+        const instance *bridge = sim.bridges[draw_below(&sim.dice, sim.plan.bridges_n)];
+        int64_t began_ms = world_now_ms();
+        char answer[ANSWER_BYTES_MAX];
+
+        if (!bridge)
+                return;
+        tell("client", "sends " MARK " to %s", n, bridge->party.name);
+        int r = exchange_request(ctx, bridge, body, answer);
+
+        if (bridge->is_killed)
+                return;
+        if (r == CEL_ETIMEDOUT && !*answer && bridge->thawed_ms < began_ms)
+                fail("%s has not answered the request for " MARK " within %d ms", bridge->party.name, n,
+                     PATIENCE_MS);
+        take_answer(n, bridge, began_ms, answer);
+}
+
+/* --- Either ----------------------------------------------------------------------------------- */
+
+int senders_send(cel_ctx *ctx, void *unused)
+{
+        (void)unused;
+        while (cel_semaphore_acquire(ctx, sim.turns) >= 0) {
+                unsigned n = (unsigned)++sim.totals.events;
+                cel_auto_free char *body = make_body(n);
+
+                do {
+                        if (sim.plan.source <= FROM_NOTIFICATIONS)
+                                publish_event(n, body);
+                        else
+                                request_event(ctx, n, body);
+                } while (!sim.events[n].is_accepted && !sim.events[n].is_answered &&
+                         cel_sleep_ms(ctx, AGAIN_MS) >= 0);
+        }
+        return 0;
+}

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ *     simulate --seeds N | --seconds N   new seeds, from a random one on, or from --from SEED, up to the first that fails, or --failures N
+ *     simulate --file PATH               the seed that begins each of its lines
+ *     simulate --seed N                  one, with its whole story
+ *
+ * Each seed has a process of its own, so that a crash is one more failure with a story. */
+#include "simulation.h"
+
+#include "base/assert.h"
+
+#include <ftw.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/random.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+        CPU_S_MAX = 120, /* for one seed: then somebody spins */
+
+        LAST_LINES = 40,  /* of a story, which are shown whatever they say */
+        EVENT_LINES = 30, /* the first ones about the event that failed */
+};
+
+static struct {
+        totals *last; /* shared with the process of each seed */
+        totals all;
+        unsigned seeds_n, failures_n;
+} batch;
+
+/* Of a story, its plan, its faults, what it says of the event that its last line names, and its end. */
+static void print_gist(FILE *story)
+{
+        cel_auto_free char *line = NULL;
+        char mark[8] = "FAILED";
+        size_t capacity = 0, lines_n = 0, told = 0;
+
+        for (rewind(story); getline(&line, &capacity, story) > 0; lines_n++)
+                if (strstr(line, "  FAILED  ") && strchr(line, '#'))
+                        snprintf(mark, sizeof(mark), "%.6s", strchr(line, '#'));
+        for (rewind(story); getline(&line, &capacity, story) > 0; lines_n--)
+                if (lines_n <= LAST_LINES || strstr(line, "  plan  ") || strstr(line, "  fault  ") ||
+                    (strstr(line, mark) && told++ < EVENT_LINES))
+                        fputs(line, stdout);
+}
+
+static int remove_entry(const char *path, const struct stat *about, int kind, struct FTW *place)
+{
+        (void)about, (void)kind, (void)place;
+        return remove(path);
+}
+
+/* exit() has the leak sanitizer look, if this is built with it. */
+static _Noreturn void run_in_child(uint64_t seed, const char *folder, FILE *story)
+{
+        if (story)
+                cel_assert(dup2(fileno(story), STDOUT_FILENO) >= 0);
+        cel_assert(dup2(STDOUT_FILENO, STDERR_FILENO) >= 0 && chdir(folder) == 0);
+        setrlimit(RLIMIT_CPU, &(struct rlimit){CPU_S_MAX, CPU_S_MAX + 1});
+        signal(SIGPIPE, SIG_IGN);
+        *batch.last = simulation_run(seed);
+        exit(0);
+}
+
+static void run_seed(uint64_t seed, bool tells_all)
+{
+        char folder[] = P_tmpdir "/celadon-world-XXXXXX";
+        FILE *story = tells_all ? NULL : fdopen(memfd_create("story", 0), "w+");
+        int status;
+
+        *batch.last = (totals){0};
+        cel_assert(mkdtemp(folder) && (story || tells_all));
+        pid_t child = fork();
+        if (child == 0)
+                run_in_child(seed, folder, story);
+        cel_assert(child > 0 && waitpid(child, &status, 0) == child);
+        nftw(folder, remove_entry, 1, FTW_DEPTH | FTW_PHYS);
+        if (status != 0 && story)
+                print_gist(story);
+        if (status != 0)
+                printf("seed %llu has failed%s%s; make simulate SEED=%llu tells its whole story\n\n",
+                       (unsigned long long)seed, WIFSIGNALED(status) ? ": " : "",
+                       WIFSIGNALED(status) ? strsignal(WTERMSIG(status)) : "", (unsigned long long)seed);
+        if (story)
+                fclose(story);
+        batch.seeds_n++;
+        batch.failures_n += status != 0;
+        batch.all.events += batch.last->events;
+        batch.all.faults += batch.last->faults;
+        batch.all.virtual_ms += batch.last->virtual_ms;
+}
+
+static void run_file(const char *path)
+{
+        FILE *file = fopen(path, "r");
+        unsigned long long seeds[1024];
+        char line[512];
+        size_t n = 0;
+
+        while (file && n < sizeof(seeds) / sizeof(seeds[0]) && fgets(line, sizeof(line), file))
+                if (*line >= '0' && *line <= '9')
+                        seeds[n++] = strtoull(line, NULL, 10);
+        if (file)
+                fclose(file); /* before a child's exit() could move within it */
+        for (size_t i = 0; i < n; i++)
+                run_seed(seeds[i], false);
+}
+
+static double seconds_now(void)
+{
+        return (double)cel_clock_now(cel_clock_system()).ns / 1e9;
+}
+
+/* The number behind `name`; `otherwise` if that is not among the arguments. */
+static uint64_t option(char **argv, const char *name, uint64_t otherwise)
+{
+        for (; argv[0] && argv[1]; argv += 2) {
+                char *end;
+                uint64_t value = strtoull(argv[1], &end, 10);
+
+                if (strcmp(argv[0], name) == 0 && end != argv[1] && !*end)
+                        return value;
+        }
+        return otherwise;
+}
+
+int main(int argc, char **argv)
+{
+        uint64_t seed = option(argv + 1, "--seed", UINT64_MAX), seeds = option(argv + 1, "--seeds", 0),
+                 seconds = option(argv + 1, "--seconds", 0);
+        double began = seconds_now();
+        uint32_t any = 0;
+
+        setvbuf(stdout, NULL, _IOLBF, 0);
+        batch.last = mmap(NULL, sizeof(totals), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+        cel_assert(batch.last != MAP_FAILED && getrandom(&any, sizeof(any), 0) > 0);
+        uint64_t from = option(argv + 1, "--from", any);
+
+        if (argc == 3 && strcmp(argv[1], "--file") == 0)
+                run_file(argv[2]);
+        else if (seed != UINT64_MAX)
+                run_seed(seed, true);
+        else if (seeds > 0 || seconds > 0)
+                printf("seeds from %llu on\n", (unsigned long long)from);
+        while (seed == UINT64_MAX && batch.failures_n < option(argv + 1, "--failures", 1) &&
+               (batch.seeds_n < seeds || seconds_now() - began < (double)seconds))
+                run_seed(from++, false);
+        if (batch.seeds_n == 0) {
+                fputs("usage: simulate --seeds N [--from SEED] | --seconds N [--from SEED] | --seed N | --file SEEDS, with numbers for N and SEED\n",
+                      stderr);
+                return 2;
+        }
+        double took = seconds_now() - began;
+
+        printf("%u seeds in %.0f s, %u failed; in a second: %.0f events, %.0f faults, %.2f virtual hours\n",
+               batch.seeds_n, took, batch.failures_n, (double)batch.all.events / took,
+               (double)batch.all.faults / took, (double)batch.all.virtual_ms / 3.6e6 / took);
+        return batch.failures_n > 0;
+}

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "simulation.h"
+
+#include "base/assert.h"
+
+#include <dirent.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+        CALM_MS_MAX = 60 * 1000, /* between two faults */
+        AHEAD_MS_MAX = 3000,     /* events come so long before a fault, so that it finds them under way */
+        RECOVERY_MS =
+                20 * 60 *
+                1000, /* for the next event to come to its end; a channel that was refused is asked for again after 10 minutes */
+        LOOK_MS = 1000,
+        CABLES_MAX = 1024, /* that are made at one instant */
+};
+
+simulation sim;
+
+void tell(const char *who, const char *format, ...)
+{
+        char what[1024];
+        va_list arguments;
+
+        va_start(arguments, format);
+        vsnprintf(what, sizeof(what), format, arguments);
+        va_end(arguments);
+        world_tell("%-9s  %s", who, what);
+}
+
+void fail(const char *format, ...)
+{
+        char what[1024];
+        va_list arguments;
+
+        va_start(arguments, format);
+        vsnprintf(what, sizeof(what), format, arguments);
+        va_end(arguments);
+        tell("FAILED", "%s", what);
+        fflush(stdout);
+        _exit(1);
+}
+
+void spawn_outside(cel_ctx *ctx, const char *name, cel_task_fn fn, void *arg)
+{
+        cel_assert(cel_spawn(ctx, sim.tasks, name, fn, arg, NULL) >= 0);
+}
+
+static void release_events(unsigned n)
+{
+        while (n-- > 0)
+                cel_semaphore_release(sim.turns);
+}
+
+/* Faults, each after some events, until all of them are over. Returns how many events are left. */
+static unsigned weather_faults(cel_ctx *ctx)
+{
+        unsigned left = sim.plan.events_n;
+        cel_scope *faults;
+
+        cel_assert(cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &faults) >= 0);
+        for (unsigned i = sim.plan.faults_n; i > 0; i--) {
+                unsigned burst = draw_below(&sim.fault_dice, 2 * left / (i + 1));
+                bool is_soon = draw_below(&sim.fault_dice, 2);
+
+                cel_sleep_ms(ctx, is_soon ? draw_up_to(&sim.fault_dice, CALM_MS_MAX)
+                                          : draw_below(&sim.fault_dice, CALM_MS_MAX));
+                release_events(burst);
+                left -= burst;
+                cel_sleep_ms(ctx, draw_up_to(&sim.fault_dice, AHEAD_MS_MAX));
+                cel_assert(cel_spawn(ctx, faults, "fault", faults_strike, NULL, NULL) >= 0);
+        }
+        while (cel_scope_tasks(faults) > 0) {
+                cel_sleep_ms(ctx, LOOK_MS);
+                bridges_check_ends();
+        }
+        cel_scope_close(ctx, faults);
+        return left;
+}
+
+static void await_all_events(cel_ctx *ctx)
+{
+        int64_t since_ms = world_now_ms();
+
+        for (unsigned n, before = 0; (n = ledger_find_unfinished()); before = n) {
+                if (n != before)
+                        since_ms = world_now_ms();
+                if (world_now_ms() - since_ms > RECOVERY_MS)
+                        fail("event " MARK " has not come to its end in %d minutes without a fault", n,
+                             RECOVERY_MS / 60000);
+                cel_sleep_ms(ctx, LOOK_MS);
+                bridges_check_ends();
+        }
+}
+
+static void stop_all_bridges(cel_ctx *ctx)
+{
+        sim.is_over = true;
+        while (!bridges_check_ends()) {
+                for (unsigned i = 0; i < BRIDGES_MAX; i++)
+                        if (sim.bridges[i] && !sim.bridges[i]->is_stopping)
+                                bridges_stop(sim.bridges[i]);
+                cel_sleep_ms(ctx, LOOK_MS);
+        }
+}
+
+static int run_outside(cel_ctx *ctx, void *unused)
+{
+        (void)unused;
+        broker_open(ctx, &sim.broker);
+        ledger_open();
+        senders_declare(false);
+        cel_assert(cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &sim.tasks) >= 0);
+        spawn_outside(ctx, "expiry", broker_expire, &sim.broker);
+        spawn_outside(ctx, "network", network_serve, NULL);
+        for (unsigned i = 0; i < sim.plan.bridges_n; i++)
+                spawn_outside(ctx, "keeper", bridges_keep, &sim.bridges[i]);
+        for (unsigned i = 0; i < sim.plan.clients_n; i++)
+                spawn_outside(ctx, "sender", senders_send, NULL);
+
+        release_events(weather_faults(ctx));
+        tell("fault", "all are over");
+        await_all_events(ctx);
+        stop_all_bridges(ctx);
+
+        cel_scope_cancel(sim.tasks);
+        cel_scope_close(ctx, sim.tasks);
+        ledger_close();
+        broker_close(&sim.broker);
+        return 0;
+}
+
+static int count_descriptors(void)
+{
+        DIR *folder = opendir("/proc/self/fd");
+        int n = 0;
+
+        cel_assert(folder);
+        while (readdir(folder))
+                n++;
+        closedir(folder);
+        return n;
+}
+
+totals simulation_run(uint64_t seed)
+{
+        cel_runtime *first;
+
+        cel_assert(cel_runtime_new(&(cel_runtime_options){.watchdog_ms = CEL_WATCHDOG_OFF}, &first) >= 0);
+        cel_runtime_free(first); /* libuv has made what it keeps for good */
+        int descriptors = count_descriptors();
+
+        cel__list_init(&sim.lives);
+        cel__list_init(&sim.cables);
+        cel_assert(cel_semaphore_new(0, EVENTS_MAX, &sim.turns) >= 0 &&
+                   cel_channel_new(sizeof(cable *), CABLES_MAX, &sim.new_cables) >= 0);
+        world_begin(seed, network_accept, NULL);
+        plan_draw(seed);
+        world_run("outside", run_outside, NULL);
+        bridges_free();
+        cel_channel_unref(sim.new_cables);
+        cel_semaphore_free(sim.turns);
+        if (count_descriptors() != descriptors)
+                fail("%d descriptors are left open", count_descriptors() - descriptors);
+        sim.totals.virtual_ms = (uint64_t)world_now_ms();
+        return sim.totals;
+}

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * What the broker in memory keeps: exchanges, queues and messages, in the store of lib/bus. Here is what RabbitMQ 3.10 has beside that: things
+ * that are not durable, declarations that have to be equivalent, delivery limits, and its words for a refusal.
+ *
+ * All functions but the first two are called between store_begin() and store_end(). Those that return a bool return false for a refusal. */
+#ifndef CEL_TESTS_WORLD_VHOST_H
+#define CEL_TESTS_WORLD_VHOST_H
+
+#include "bus/store.h"
+
+enum { NAME_BYTES = 256, VHOST_STATEMENTS_MAX = 16 };
+
+typedef struct vhost {
+        store store;
+        bool takes_no_queues; /* its limit is reached */
+        struct {
+                uint16_t code;
+                char text[NAME_BYTES];
+        } refusal; /* the last one */
+        sql_statement statements[VHOST_STATEMENTS_MAX];
+} vhost;
+
+void vhost_open(vhost *v);
+void vhost_close(vhost *v);
+
+/* Say in v->refusal what is refused; `code` is AMQP's. Returns false. */
+bool vhost_refuse(vhost *v, uint16_t code, const char *format, ...) CEL_PRINTF(3, 4);
+
+/* `type` NULL: only look for it. */
+bool vhost_declare_exchange(vhost *v, const char *name, const char *type, bool durable, bool auto_delete);
+void vhost_delete_exchange(vhost *v, const char *name);
+
+/* Of `queue`, these count: name, passive, durable, auto_delete and arguments. */
+bool vhost_declare_queue(vhost *v, const cel_queue *queue, cel_queue_state *ret_state);
+
+/* Bind, or unbind. */
+bool vhost_bind(vhost *v, const char *queue, const char *exchange, const char *key, bool is_bound);
+
+/* May a consumer with these arguments have the queue? */
+bool vhost_may_consume(vhost *v, const char *queue, const cel_headers *arguments);
+
+/* Would the message go to this queue? */
+bool vhost_routes_to(vhost *v, const cel_message *message, const char *queue);
+
+/* How often a message of a quorum queue has been given back; 0 in any other queue. Needs no transaction. */
+int64_t vhost_delivery_count(vhost *v, int64_t message);
+
+/* Forget what a restart loses: queues and exchanges that are not durable, and messages of classic queues that are not persistent. */
+void vhost_lose_transient(vhost *v);
+
+#endif
