@@ -346,7 +346,7 @@ static int send_range(cel_ctx *ctx, bridge_route *route, batch *b, range of)
         }
         if (r < 0)
                 return r;
-        if (response && is_refused(b, of, &outcome))
+        if (is_refused(b, of, &outcome))
                 return 1;
         if (!response || !tell_items(route, b, of, response, &outcome, sent_ms))
                 tell_all(b, of, &outcome, sent_ms);

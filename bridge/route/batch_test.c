@@ -29,7 +29,8 @@ typedef struct world {
         stub_api api;
         int statuses[8]; /* of the answers, in their order; 0: 200 */
         const char *body;
-        bool holds; /* each answer waits for a turn of `answers` */
+        bool garbles; /* the body of each answer */
+        bool holds;   /* each answer waits for a turn of `answers` */
         sem_t answers;
         _Atomic unsigned asked;
         bridge_route_config config;
@@ -50,6 +51,8 @@ static void answer(stub_api *api, unsigned n, char text[STUB_ANSWER_BYTES_MAX])
                 sem_wait(&w->answers);
         stub_api_write(text, status ? status : 200, "Content-Type: application/json\r\n",
                        w->body ? w->body : "");
+        if (w->garbles)
+                sprintf(text, "HTTP/1.1 %d \r\nTransfer-Encoding: chunked\r\n\r\nno chunk\r\n", status);
 }
 
 static int open_client(cel_ctx *ctx, void *arg)
@@ -348,6 +351,20 @@ TEST(a_batch_that_is_refused_is_halved_until_the_event_is_found_that_is_to_blame
         check_outcome(&w.events[1], 0, 200, BRIDGE_OK);
         check_outcome(&w.events[2], 0, 422, BRIDGE_REJECT);
         check_outcome(&w.events[3], 0, 200, BRIDGE_OK);
+        world_fini(&w);
+}
+
+TEST(a_batch_is_halved_also_if_only_the_status_of_its_refusal_can_be_read)
+{
+        world w = {.statuses = {400, 200, 400}, .garbles = true};
+
+        world_init(&w);
+        w.config.batch.count = 2;
+        join(&w, "{}");
+        join(&w, "{}");
+        wait_for_all(&w);
+        check_outcome(&w.events[0], 0, 200, BRIDGE_OK);
+        check_outcome(&w.events[1], 0, 400, BRIDGE_REJECT);
         world_fini(&w);
 }
 
