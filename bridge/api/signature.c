@@ -2,6 +2,7 @@
  *
  * Design notes. A key is an OpenSSL context that has been given the secret; each signature begins with a copy of it. So the
  * secret is in no memory of ours, and its schedule is worked out once. */
+#define OPENSSL_SUPPRESS_DEPRECATED /* see bridge_digest() */
 #include "bridge/api/signature.h"
 
 #include "base/base64.h"
@@ -12,6 +13,7 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/params.h>
+#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -83,11 +85,15 @@ bridge_signing_key *bridge_signing_key_free(bridge_signing_key *key)
         return NULL;
 }
 
+/* These old functions of OpenSSL need no memory. EVP_Digest() does, and without it two events would have the same key. */
 void bridge_digest(const void *bytes, size_t n, char ret_hex[BRIDGE_DIGEST_BYTES])
 {
-        unsigned char digest[EVP_MAX_MD_SIZE] = {0};
+        unsigned char digest[SHA256_DIGEST_LENGTH];
+        SHA256_CTX state;
 
-        EVP_Digest(bytes, n, digest, NULL, EVP_sha256(), NULL);
+        SHA256_Init(&state);
+        SHA256_Update(&state, bytes, n);
+        SHA256_Final(digest, &state);
         for (size_t i = 0; i < 16; i++)
                 snprintf(ret_hex + 2 * i, 3, "%02x", digest[i]);
 }
