@@ -3,7 +3,7 @@
 
 # The folders, from the lowest to the highest, and their files.
 bridge_modules = {
-        'text': 'findings json long_integers names numbers pointer text typed wall_time',
+        'text': 'findings json long_integers names pointer slices text typed wall_time',
         'http': 'chunks connection head server',
         'yaml': 'checks fingerprint redact report schema values yaml',
         'verdict': 'attempts retry_after said verdict',
@@ -19,7 +19,7 @@ bridge_modules = {
         'inspect': 'brokers explain explain_request look_entry looking management online policy replay sample setting tap traps where',
 }
 bridge_tests = {  # of x, x_test.c
-        'text': 'json long_integers names numbers pointer text typed wall_time',
+        'text': 'json long_integers names pointer slices text typed wall_time',
         'http': 'chunks connection head',
         'yaml': 'fingerprint redact schema yaml',
         'verdict': 'retry_after said verdict',

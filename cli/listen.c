@@ -3,7 +3,9 @@
  * celadon listen: notifications as they come. */
 #include "cli/cli.h"
 
-#include "bridge/text/numbers.h"
+#include "base/json.h"
+#include "bridge/text/json.h"
+#include "bridge/text/slices.h"
 #include "bridge/yaml/checks.h"
 
 #include <celadon/celadon.h>
@@ -21,13 +23,13 @@ typedef struct job {
         cel_future *enough;
 } job;
 
-/* Print a part of the notification, with its numbers as they came. */
-static void print_json(const cel_notification *n, const json_t *part)
+/* Print JSON with its numbers as they came. */
+static void print_json(const char *json, size_t n)
 {
-        const bridge_parsed from = {.json = n->message, .text = n->text, .n = n->text_bytes};
         bridge_text text = {.bytes_max = SIZE_MAX / 2};
 
-        if (part && bridge_numbers_write(part, &from, 1, &text) >= 0)
+        bridge_put_compact(&text, json, n, CEL__JSON_LEVELS_MAX);
+        if (text.error == 0)
                 puts(text.bytes);
         bridge_text_fini(&text);
 }
@@ -35,6 +37,8 @@ static void print_json(const cel_notification *n, const json_t *part)
 /* In a task of its own; what is printed is settled. */
 static int print(cel_ctx *ctx, const cel_notification *n, void *arg)
 {
+        const char *json = n->text;
+        size_t json_n = n->text_bytes;
         job *j = arg;
 
         (void)ctx;
@@ -43,7 +47,8 @@ static int print(cel_ctx *ctx, const cel_notification *n, void *arg)
         if (!j->json)
                 printf("%s %s%s%s %s %s ", n->timestamp, cli_style(stdout, CLI_BOLD), n->event_type,
                        cli_style(stdout, CLI_PLAIN), n->priority, n->publisher_id);
-        print_json(n, j->json ? n->message : n->payload);
+        if (j->json || bridge_member_find(json, json_n, "payload", &json, &json_n))
+                print_json(json, json_n);
         if (fflush(stdout) != 0) {
                 cel_future_complete(j->enough, 0, NULL);
                 return CEL_REQUEUE;

@@ -15,6 +15,20 @@ static void check_sentence(const char *why)
                 MUST(*why >= ' ' && *why <= '~');
 }
 
+/* Open it, and make values of the message. */
+static int open_parsed(const void *body, size_t n, cel__envelope *envelope, char why[300])
+{
+        int r = cel__envelope_open(body, n, envelope, why, 300);
+
+        if (r < 0)
+                return r;
+        envelope->values = json_object();
+        r = cel__envelope_pick(envelope, (cel__picking){.prefix = "", .others = &envelope->values}, why, 300);
+        if (r < 0)
+                cel__envelope_fini(envelope);
+        return r;
+}
+
 /* A blank in front changes nothing, except that the short cut for Python's envelopes is not taken. */
 static void check_other_way(const uint8_t *data, size_t n, int expected, const cel__envelope *envelope)
 {
@@ -25,15 +39,15 @@ static void check_other_way(const uint8_t *data, size_t n, int expected, const c
         MUST(body);
         body[0] = ' ';
         memcpy(body + 1, data, n);
-        MUST(cel__envelope_open(body, n + 1, &other, why, sizeof(why)) == expected);
+        MUST(open_parsed(body, n + 1, &other, why) == expected);
         if (expected < 0)
                 return;
-        MUST(other.version == envelope->version && !other.unescaped);
+        MUST(other.version == envelope->version);
         if (other.version == 2) {
                 MUST(other.text_bytes == envelope->text_bytes);
                 MUST(memcmp(other.text, envelope->text, other.text_bytes) == 0);
         }
-        MUST(json_equal(other.message, envelope->message));
+        MUST(json_equal(other.values, envelope->values));
         cel__envelope_fini(&other);
 }
 
@@ -52,11 +66,12 @@ static void check_round_trip(const cel__envelope *envelope)
         cel__buf_fini(&buf);
 }
 
-static void check_notification(const cel__envelope *envelope)
+static void check_notification(cel__envelope *envelope)
 {
         cel_notification notification = {0};
         char why[300] = "";
-        int r = cel__notification_from_envelope(envelope, NULL, &notification, why, sizeof(why));
+        json_auto_t *whole = CEL_TAKE(envelope->values);
+        int r = cel__notification_read(envelope, NULL, true, &notification, why, sizeof(why));
 
         if (r < 0) {
                 MUST(r == CEL_EDECODE);
@@ -64,32 +79,15 @@ static void check_notification(const cel__envelope *envelope)
                 return;
         }
         MUST(notification.publisher_id && notification.event_type && notification.priority);
-        MUST(notification.message_id && notification.timestamp && notification.message);
-}
-
-/* What jansson accepts needs no rewriting, and survives it. */
-static void check_rewriting(const uint8_t *data, size_t n)
-{
-        json_t *json = json_loadb((const char *)data, n, JSON_ALLOW_NUL, NULL);
-        cel_auto_free char *copy = NULL;
-        size_t copy_n;
-        int r = cel__json_rewrite((const char *)data, n, &copy, &copy_n);
-
-        MUST(r >= 0 && copy_n <= 2 * n);
-        if (json)
-                MUST(r == 0);
-        if (r == 0)
-                MUST(copy_n == n && memcmp(copy, data, n) == 0);
-        json_decref(json);
+        MUST(notification.message_id && notification.timestamp && json_equal(notification.message, whole));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
         cel__envelope envelope;
         char why[300] = "";
-        int r = cel__envelope_open(data, n, &envelope, why, sizeof(why));
+        int r = open_parsed(data, n, &envelope, why);
 
-        check_rewriting(data, n);
         if (n > 0)
                 check_other_way(data, n, r, &envelope);
         if (r < 0) {
@@ -97,7 +95,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
                 check_sentence(why);
                 return 0;
         }
-        MUST(json_is_object(envelope.message));
+        MUST(json_is_object(envelope.values));
         check_notification(&envelope);
         if (envelope.version == 2)
                 check_round_trip(&envelope);

@@ -3,7 +3,7 @@
  * JSON that is written with the digits of its source: the same JSON. And any text on its way through a program that has only
  * doubles. */
 #include "bridge/text/long_integers.h"
-#include "bridge/text/numbers.h"
+#include "bridge/text/slices.h"
 #include "fuzz.h"
 
 #include <celadon/notification.h>
@@ -41,9 +41,8 @@ static void write_and_compare(const char *text, size_t n)
         bridge_text out = {.bytes_max = SIZE_MAX / 2};
 
         if (json) {
-                const bridge_parsed from = {.json = json, .text = came->body, .n = came->body_bytes};
-
-                MUST(bridge_numbers_write(json, &from, 1, &out) == 0);
+                bridge_put_compact(&out, came->body, came->body_bytes, 100);
+                MUST(out.error == 0);
                 second = read(out.bytes, out.n, &again);
                 MUST(json_equal(json, again));
                 free_read(second);

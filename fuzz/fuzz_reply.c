@@ -33,7 +33,7 @@ static void check_failure(const char *text, size_t n)
 
 static void check_round_trip(const cel__reply *reply)
 {
-        const char *msg_id;
+        json_auto_t *result = NULL;
         cel__envelope envelope;
         cel__reply again;
         char why[300];
@@ -41,8 +41,8 @@ static void check_round_trip(const cel__reply *reply)
 
         cel__buf_init(&buf, 64 << 20);
         MUST(cel__reply_encode(reply, &buf) == 0);
-        MUST(cel__envelope_open(cel__buf_head(&buf), cel__buf_used(&buf), &envelope, why, sizeof(why)) == 0);
-        MUST(cel__reply_decode(&envelope, &again, &msg_id, why, sizeof(why)) == 0);
+        MUST(cel__reply_open(cel__buf_head(&buf), cel__buf_used(&buf), &envelope, &again, &result, why,
+                             sizeof(why)) == 0);
         MUST(strcmp(again.msg_id, reply->msg_id) == 0 && again.ending == reply->ending);
         MUST(!again.failure == !reply->failure && again.failure_bytes == reply->failure_bytes);
         MUST(!reply->result || json_equal(again.result, reply->result));
@@ -50,43 +50,19 @@ static void check_round_trip(const cel__reply *reply)
         cel__buf_fini(&buf);
 }
 
-/* The quick way comes to the same. */
-static void check_opened(const void *body, size_t n, const cel__reply *expected, const char *expected_msg_id)
-{
-        cel__envelope envelope;
-        json_t *result = NULL;
-        const char *msg_id;
-        cel__reply reply;
-        char why[300];
-        int r = cel__reply_open(body, n, &envelope, &reply, &result, &msg_id, why, sizeof(why));
-
-        MUST((r >= 0) == (expected != NULL));
-        MUST(!msg_id == !expected_msg_id && (!msg_id || strcmp(msg_id, expected_msg_id) == 0));
-        if (expected) {
-                MUST(strcmp(reply.unique_id, expected->unique_id) == 0 && reply.ending == expected->ending);
-                MUST(!reply.failure == !expected->failure);
-                MUST(result == expected->result || json_equal(result, expected->result));
-        }
-        json_decref(result);
-        cel__envelope_fini(&envelope);
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
-        const char *msg_id = NULL;
+        json_auto_t *result = NULL;
         cel__envelope envelope;
         cel__reply reply;
         char why[300] = "";
 
         check_failure((const char *)data, n);
-        if (cel__envelope_open(data, n, &envelope, why, sizeof(why)) < 0)
-                return 0;
-        int r = cel__reply_decode(&envelope, &reply, &msg_id, why, sizeof(why));
-        check_opened(data, n, r >= 0 ? &reply : NULL, msg_id);
+        int r = cel__reply_open(data, n, &envelope, &reply, &result, why, sizeof(why));
         if (r < 0) {
-                MUST(r == CEL_EDECODE && *why);
+                MUST((r == CEL_EDECODE || r == CEL_EVERSION) && *why);
         } else {
-                MUST(reply.msg_id == msg_id && msg_id && reply.unique_id);
+                MUST(reply.msg_id && reply.unique_id && reply.result == result);
                 if (reply.failure)
                         check_failure(reply.failure, reply.failure_bytes);
                 check_round_trip(&reply);

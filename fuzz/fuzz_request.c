@@ -22,9 +22,8 @@ static void check_round_trip(const cel__request *request)
 
         cel__buf_init(&buf, 64 << 20);
         if (cel__request_encode(request, &buf) == 0) {
-                MUST(cel__envelope_open(cel__buf_head(&buf), cel__buf_used(&buf), &envelope, why,
-                                        sizeof(why)) == 0);
-                MUST(cel__request_decode(&envelope, &again, &context, why, sizeof(why)) == 0);
+                MUST(cel__request_open(cel__buf_head(&buf), cel__buf_used(&buf), &envelope, &again, &context,
+                                       why, sizeof(why)) == 0);
                 MUST(same_text(again.method, request->method) && same_text(again.msg_id, request->msg_id));
                 MUST(same_text(again.name_space, request->name_space));
                 MUST(same_text(again.reply_queue, request->reply_queue));
@@ -44,11 +43,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         json_t *context;
         char why[300] = "";
 
-        if (cel__envelope_open(data, n, &envelope, why, sizeof(why)) < 0)
-                return 0;
-        int r = cel__request_decode(&envelope, &request, &context, why, sizeof(why));
+        int r = cel__request_open(data, n, &envelope, &request, &context, why, sizeof(why));
         if (r < 0) {
-                MUST(r == CEL_EDECODE && *why);
+                MUST((r == CEL_EDECODE || r == CEL_EVERSION) && *why &&
+                     !request.msg_id == !request.reply_queue);
         } else {
                 MUST(request.method && request.unique_id && json_is_object(context) &&
                      request.monitor_s >= 0);

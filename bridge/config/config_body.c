@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/config/sections.h"
 
+#include "base/json.h"
 #include "bridge/event/jq_program.h"
 
 #include <celadon/error.h>
@@ -92,12 +93,6 @@ static void read_rename(bridge_decoder *d, const bridge_schema_field *field, con
         }
 }
 
-/* The values of "set", while they are read. */
-typedef struct new_values {
-        json_t *numbers; /* see bridge_transform */
-        bridge_text text;
-} new_values;
-
 /* YAML's True is JSON's true. */
 static json_t *read_word(const char *text)
 {
@@ -109,28 +104,27 @@ static json_t *read_word(const char *text)
 }
 
 /* NULL: it is none, as JSON has them. */
-static json_t *read_number(new_values *all, const char *text)
+static json_t *read_number(bridge_decoder *d, const char *text, bridge_new_value *value)
 {
-        json_t *number;
+        cel__json_reader reader;
 
-        if (!isdigit((unsigned char)text[*text == '-']) ||
-            bridge_numbers_read(text, strlen(text), &number) < 0)
+        cel__json_reader_init(&reader, text, strlen(text), CEL__JSON_PYTHON, 0);
+        if (!isdigit((unsigned char)text[*text == '-']) || cel__json_check(&reader) < 0)
                 return NULL;
-        bridge_text_puts(&all->text, json_array_size(all->numbers) == 0 ? "[" : ",");
-        bridge_text_puts(&all->text, text);
-        json_array_append(all->numbers, number);
+        bridge_put_text(d, &value->number, text);
+        json_t *number = value->number ? bridge_slice(value->number, strlen(text)) : NULL;
+        d->out_of_memory |= !number;
         return number;
 }
 
 /* A plain number, true, false or null is that in JSON, a list or a map has more values, and anything else is a template. */
-static void read_new_value(bridge_decoder *d, const bridge_yaml_node *node, new_values *all,
-                           bridge_new_value *value)
+static void read_new_value(bridge_decoder *d, const bridge_yaml_node *node, bridge_new_value *value)
 {
         if (node->kind == BRIDGE_YAML_TEXT) {
                 json_t *literal = node->is_plain ? read_word(node->text) : NULL;
 
                 if (node->is_plain && !literal)
-                        literal = read_number(all, node->text);
+                        literal = read_number(d, node->text, value);
                 if (literal)
                         value->literal = bridge_own(d, literal, free_json);
                 else
@@ -145,7 +139,7 @@ static void read_new_value(bridge_decoder *d, const bridge_yaml_node *node, new_
 
                 if (child->key)
                         bridge_put_text(d, &item->name, child->key->text);
-                read_new_value(d, child, all, item);
+                read_new_value(d, child, item);
         }
 }
 
@@ -153,21 +147,14 @@ static void read_set(bridge_decoder *d, const bridge_schema_field *field, const 
                      void *target)
 {
         bridge_transform *t = target;
-        new_values all = {.numbers = json_array(), .text = {.bytes_max = SIZE_MAX / 2}};
 
         t->set = make_steps(d, field, node, BRIDGE_YAML_MAP, sizeof(*t->set));
         for (const bridge_yaml_node *child = t->set ? node->first : NULL; child; child = child->next) {
                 bridge_set *set = &t->set[t->set_n++];
 
                 read_pointer(d, field->key, child->key, &set->to);
-                read_new_value(d, child, &all, &set->value);
+                read_new_value(d, child, &set->value);
         }
-        bridge_text_puts(&all.text, "]");
-        d->out_of_memory |= all.text.error < 0;
-        t->numbers = bridge_own(d, all.numbers, free_json);
-        if (all.text.error == 0)
-                bridge_put_text(d, &t->numbers_text, all.text.bytes);
-        bridge_text_fini(&all.text);
 }
 
 /* Into the whole bridge_transform. It may have lines, as no other text may. */

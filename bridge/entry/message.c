@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/entry/incoming.h"
 
-#include "base/json_scan.h"
+#include "base/json.h"
 #include "bridge/request/trace.h"
 #include "bridge/text/json.h"
 #include "bridge/text/text.h"
 #include "bridge/text/wall_time.h"
 #include "wire/body.h"
 #include "wire/headers.h"
-#include "wire/json_simple.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -215,20 +214,12 @@ static bool has_room_for_json(const bridge_incoming *in)
  * Errors: CEL_ENOMEM. */
 static int is_json(const bridge_text *body, bool only_object)
 {
-        json_error_t error;
+        cel__json_reader reader;
 
-        /* Most bodies are objects, for which this is enough. */
-        if (cel__json_skim(body->bytes, body->n, NULL, 0))
-                return 1;
-        if (!cel__json_is_shallow(body->bytes, body->n, BRIDGE_JSON_DEPTH_MAX))
-                return 0;
-        json_t *json = cel__json_load(body->bytes, body->n,
-                                      JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL, &error);
-        int r = only_object ? json_is_object(json) : json != NULL;
-        if (!json && json_error_code(&error) == json_error_out_of_memory)
-                r = CEL_ENOMEM;
-        json_decref(json);
-        return r;
+        cel__json_reader_init(&reader, body->bytes, body->n, CEL__JSON_ZEROS | CEL__JSON_LONG_INTEGERS,
+                              BRIDGE_JSON_DEPTH_MAX);
+        int kind = cel__json_check(&reader);
+        return kind == CEL_ENOMEM ? kind : only_object ? kind == CEL__JSON_OBJECT : kind >= 0;
 }
 
 /* `curl -d` calls everything a form. A form that is one has no brace or bracket in front: it would be encoded. */

@@ -3,6 +3,7 @@
 
 #include "base/base64.h"
 #include "base/digits.h"
+#include "base/json.h"
 #include "bridge/event/ids.h"
 #include "bridge/text/json.h"
 #include "bridge/text/wall_time.h"
@@ -404,28 +405,19 @@ void bridge_cloudevent_in_fini(bridge_cloudevent_in *in)
 /* Decode a JSON string that is a member of `body`, as text or, if that is what it holds, base64. */
 static int decode(const char *text, size_t n, bool base64, bridge_data *ret_data, char **ret_owned)
 {
-        json_t *string = json_loadb(text, n, JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
-        size_t bytes = json_string_length(string);
-        char *owned = json_is_string(string) ? malloc(bytes + 1) : NULL;
-        int r = json_is_string(string) ? (owned ? 0 : CEL_ENOMEM) : CEL_EINVAL;
+        cel_auto_free char *said = NULL;
+        int r = bridge_json_unquote(text, n, CEL__JSON_ZEROS, &said, &n);
 
-        if (r >= 0 && base64) {
-                int decoded =
-                        cel__base64_decode(json_string_value(string), bytes, (unsigned char *)owned, bytes);
-
-                bytes = decoded < 0 ? 0 : (size_t)decoded;
-                r = decoded < 0 ? CEL_EINVAL : 0;
-        } else if (r >= 0) {
-                memcpy(owned, json_string_value(string), bytes);
-        }
-        json_decref(string);
-        if (r < 0) {
-                free(owned);
+        if (r < 0)
                 return r;
+        if (base64) {
+                r = cel__base64_decode(said, n, (unsigned char *)said, n);
+                if (r < 0)
+                        return CEL_EINVAL;
+                n = (size_t)r;
         }
-        *ret_owned = owned;
-        ret_data->bytes = owned;
-        ret_data->n = bytes;
+        ret_data->bytes = *ret_owned = CEL_TAKE(said);
+        ret_data->n = n;
         ret_data->kind = BRIDGE_DATA_BYTES;
         return 0;
 }

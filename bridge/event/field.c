@@ -3,10 +3,10 @@
 
 #include "bridge/event/message.h"
 #include "bridge/text/json.h"
-#include "bridge/text/numbers.h"
 #include "bridge/yaml/schema.h"
 
 #include <celadon/error.h>
+#include <celadon/json.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -200,12 +200,23 @@ static int get_enclosed(const bridge_field *field, const bridge_event *event, br
         if (!enclosed->decoded)
                 r = bridge_enclosed_read(event->notification, enclosed);
         if (enclosed->decoded) {
-                value->owned = json_incref(bridge_pointer_get(
-                        &field->pointer, cel_decoded_notification_get(enclosed->decoded)->message));
+                const cel_notification *n = cel_decoded_notification_get(enclosed->decoded);
+
+                value->owned = json_incref(bridge_pointer_get(&field->pointer, n->message));
                 take_json(value->owned, value);
+                value->source = enclosed == &own ? NULL : n->text;
+                value->source_n = enclosed == &own ? 0 : n->text_bytes;
         }
         bridge_enclosed_fini(&own);
         return r;
+}
+
+const char *bridge_event_text(const bridge_event *event, size_t *ret_n)
+{
+        const cel_notification *n = event->notification;
+
+        *ret_n = event->message ? n->body_bytes : n->text_bytes;
+        return event->message ? n->body : n->text;
 }
 
 int bridge_field_get(const bridge_field *field, const bridge_event *event, bridge_value *ret_value)
@@ -219,14 +230,12 @@ int bridge_field_get(const bridge_field *field, const bridge_event *event, bridg
                 if (r < 0)
                         return r;
                 take_json(bridge_pointer_get(&field->pointer, message), ret_value);
+                ret_value->source = bridge_event_text(event, &ret_value->source_n);
                 return get_enclosed(field, event, ret_value);
         } else if (field->kind == BRIDGE_FIELD_HEADER) {
                 return get_header(event->notification->raw->headers, field->header, ret_value);
         } else if (field->kind == BRIDGE_FIELD_BODY) {
-                const cel_notification *n = event->notification;
-
-                ret_value->text = event->message ? n->body : n->text;
-                ret_value->bytes = event->message ? n->body_bytes : n->text_bytes;
+                ret_value->text = bridge_event_text(event, &ret_value->bytes);
                 ret_value->text = ret_value->bytes > 0 ? ret_value->text : NULL;
         } else {
                 const char *text = name_value(field->kind, event);
@@ -244,22 +253,15 @@ void bridge_value_fini(bridge_value *value)
         *value = (bridge_value){0};
 }
 
-int bridge_event_write(const bridge_event *event, const json_t *json, const bridge_parsed *other,
-                       bridge_text *out)
+json_t *bridge_value_exact(const bridge_field *field, const bridge_value *value)
 {
-        const cel_notification *n = event->notification;
-        bridge_parsed from[3] = {event->message ? (bridge_parsed){.text = n->body, .n = n->body_bytes}
-                                                : (bridge_parsed){.text = n->text, .n = n->text_bytes}};
-        size_t from_n = 1;
-        int r = cel_notification_parse(n, &from[0].json);
+        const char *text = value->source;
+        size_t n = value->source_n;
 
-        if (r < 0)
-                return r;
-        if (event->enclosed && event->enclosed->decoded) {
-                n = cel_decoded_notification_get(event->enclosed->decoded);
-                from[from_n++] = (bridge_parsed){.json = n->message, .text = n->text, .n = n->text_bytes};
-        }
-        if (other)
-                from[from_n++] = *other;
-        return bridge_numbers_write(json, from, from_n, out);
+        /* Integers, and strings that are no number too large for jansson, are exact as they are. */
+        if (json_is_integer(value->json) ||
+            (json_is_string(value->json) && !strchr("-0123456789", *value->text)))
+                text = NULL;
+        return text && bridge_pointer_find(&field->pointer, &text, &n) ? bridge_slice(text, n)
+                                                                       : cel_json_ref(value->json);
 }

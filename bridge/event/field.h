@@ -5,9 +5,8 @@
 #ifndef CELADON_BRIDGE_FIELD_H
 #define CELADON_BRIDGE_FIELD_H
 
-#include "bridge/text/numbers.h"
 #include "bridge/text/pointer.h"
-#include "bridge/text/text.h"
+#include "bridge/text/slices.h"
 
 #include <celadon/notification.h>
 
@@ -67,9 +66,11 @@ typedef struct bridge_value {
         const char *text;   /* borrowed; NULL: nothing, or what has no text of its own: an object, an array */
         size_t bytes;       /* of the text, which may hold NULs */
         const json_t *json; /* borrowed; of a JSON field, or a header that is no text; NULL: nothing */
-        json_t *owned;      /* owned; where that is, if nowhere else */
-        char *copy;         /* owned; likewise the text */
-        char number[32];    /* likewise: so do not copy the struct */
+        const char *source; /* borrowed; the JSON in which a JSON field was found */
+        size_t source_n;
+        json_t *owned;   /* owned; where `json` is, if nowhere else */
+        char *copy;      /* owned; likewise the text */
+        char number[32]; /* likewise: so do not copy the struct */
 } bridge_value;
 
 /* Read the `n` bytes of `text`, which have no NUL.
@@ -87,9 +88,11 @@ int bridge_field_get(const bridge_field *field, const bridge_event *event, bridg
 
 void bridge_value_fini(bridge_value *value);
 
-/* Append JSON that was put together from parts of the event, and of `other`, unless that is NULL. Its numbers are as they came.
- * Errors: CEL_ENOMEM; CEL_ETOOBIG: `out` has no room. */
-int bridge_event_write(const bridge_event *event, const json_t *json, const bridge_parsed *other,
-                       bridge_text *out);
+/* The `json` of a field's value, with its numbers as they came: see slices.h.
+ * Owns:   it is yours, and borrows from the event. NULL: out of memory. */
+json_t *bridge_value_exact(const bridge_field *field, const bridge_value *value);
+
+/* The text that the event's `message` is made of. */
+const char *bridge_event_text(const bridge_event *event, size_t *ret_n);
 
 #endif

@@ -9,25 +9,9 @@
 #include <string.h>
 #include <time.h>
 
-enum {
-        ENCLOSED_BYTES_MAX = 256 * 1024, /* a notification is parsed beside what counts for mem_max */
-        ENCLOSED_DEPTH_MAX = 64,         /* on a task's stack */
-};
+enum { ENCLOSED_BYTES_MAX = 256 * 1024 }; /* a notification is parsed beside what counts for mem_max */
 
 /* --- Notifications within --------------------------------------------------------------------- */
-
-/* The envelope has the notification in a string, so brackets count wherever they are. */
-static bool is_shallow(const char *text, size_t n)
-{
-        unsigned depth = 0;
-
-        for (size_t i = 0; i < n; i++) {
-                if ((text[i] == '{' || text[i] == '[') && ++depth > ENCLOSED_DEPTH_MAX)
-                        return false;
-                depth -= (text[i] == '}' || text[i] == ']') && depth > 0;
-        }
-        return true;
-}
 
 int bridge_enclosed_read(const cel_notification *came, bridge_enclosed *enclosed)
 {
@@ -36,8 +20,7 @@ int bridge_enclosed_read(const cel_notification *came, bridge_enclosed *enclosed
 
         enclosed->decoded = NULL;
         if (!came->body || came->body_bytes > ENCLOSED_BYTES_MAX ||
-            !memmem(came->body, came->body_bytes, sign, sizeof(sign) - 1) ||
-            !is_shallow(came->body, came->body_bytes))
+            !memmem(came->body, came->body_bytes, sign, sizeof(sign) - 1))
                 return 0;
         enclosed->message = (cel_message){.body = came->body, .body_bytes = came->body_bytes};
         int r = cel_notification_decode(&enclosed->message, false, why, sizeof(why), &enclosed->decoded);
@@ -152,8 +135,7 @@ int bridge_event_json(const bridge_event *event, bridge_text *room, const char *
 {
         const cel_notification *n = event->notification;
 
-        *ret_json = event->message ? n->body : n->text;
-        *ret_n = event->message ? n->body_bytes : n->text_bytes;
+        *ret_json = bridge_event_text(event, ret_n);
         if (event->message && !n->message && !n->body)
                 return CEL_EDECODE;
         if (event->message && !n->message)

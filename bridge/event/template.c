@@ -58,7 +58,9 @@ typedef struct flow {
         size_t bytes;
         bridge_text made;          /* owned */
         const json_t *json;        /* borrowed; until a filter has changed it */
-        const bridge_event *event; /* where that comes from */
+        const bridge_event *event; /* where that comes from, by this field and as this value */
+        const bridge_field *field;
+        const bridge_value *value;
 } flow;
 
 /* Take the `text` that a filter has made of the value. */
@@ -87,13 +89,12 @@ static int hide_tokens(flow *f)
 
 static void put_json(const flow *f, bridge_text *text)
 {
-        int r = 0;
+        json_auto_t *exact = f->json ? bridge_value_exact(f->field, f->value) : NULL;
 
         if (f->json)
-                r = bridge_event_write(f->event, f->json, NULL, text);
+                bridge_put_slices(text, exact);
         else
                 bridge_text_put_json(text, f->text, f->bytes);
-        text->error = r < 0 ? r : text->error;
 }
 
 static void put_lower(const flow *f, bridge_text *text)
@@ -188,12 +189,14 @@ static int put_value(const part *p, bridge_template_kind kind, const char *value
         return r;
 }
 
-static flow flow_of(const bridge_value *value, const bridge_event *event)
+static flow flow_of(const part *p, const bridge_value *value, const bridge_event *event)
 {
         return (flow){.text = value->text,
                       .bytes = value->text ? value->bytes : 0,
                       .json = value->json,
-                      .event = event};
+                      .event = event,
+                      .field = &p->field,
+                      .value = value};
 }
 
 static int put_place(const part *p, bridge_template_kind kind, const bridge_event *event, bridge_text *out,
@@ -204,7 +207,7 @@ static int put_place(const part *p, bridge_template_kind kind, const bridge_even
 
         if (r < 0)
                 return r;
-        flow f = flow_of(&value, event);
+        flow f = flow_of(p, &value, event);
 
         r = put_filtered(p, kind, &f, out);
         bridge_text_fini(&f.made);
@@ -224,8 +227,8 @@ static int take_json(const part *p, flow *f, json_t **ret_json)
                 return r;
         if (!f->json)
                 return bridge_json_string(f->text, f->bytes, ret_json);
-        *ret_json = json_incref((json_t *)(uintptr_t)f->json);
-        return 0;
+        *ret_json = bridge_value_exact(f->field, f->value);
+        return *ret_json ? 0 : CEL_ENOMEM;
 }
 
 int bridge_template_get_json(const bridge_template *t, const bridge_event *event, json_t **ret_json,
@@ -236,7 +239,7 @@ int bridge_template_get_json(const bridge_template *t, const bridge_event *event
 
         if (r < 0)
                 return r;
-        flow f = flow_of(&value, event);
+        flow f = flow_of(&t->parts[0], &value, event);
 
         r = take_json(&t->parts[0], &f, ret_json);
         bridge_text_fini(&f.made);

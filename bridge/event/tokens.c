@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/event/tokens.h"
 
-#include "base/json_scan.h"
+#include "base/json.h"
+#include "bridge/text/json.h"
 
 #include <celadon/error.h>
-#include <jansson.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -43,39 +44,38 @@ bool bridge_is_secret(const char *name, size_t n)
 }
 
 /* Where the next member's name or text begins that has the sign in it, or else one before that; NULL: there is no more. */
-static const char *find_next(const cel__scan *s, const char **found)
+static const char *find_next(const char *at, const char *end, const char **found)
 {
-        if (*found && *found < s->at)
-                *found = memmem(s->at, (size_t)(s->end - s->at), sign, SIGN_BYTES);
+        if (*found && *found < at)
+                *found = memmem(at, (size_t)(end - at), sign, SIGN_BYTES);
         if (!*found)
                 return NULL;
-        if (*found > s->at && (*found)[-1] == '"' && (*found - 1 == s->at || (*found)[-2] != '\\'))
+        if (*found > at && (*found)[-1] == '"' && (*found - 1 == at || (*found)[-2] != '\\'))
                 return *found - 1;
-        return memchr(s->at, '"', (size_t)(s->end - s->at));
+        return memchr(at, '"', (size_t)(end - at));
 }
 
-/* Write what comes before `at`, and `instead` for what is there. */
-static void replace(bridge_text *out, const char **from, const cel__scan *what, const char *instead, size_t n)
+/* Write what comes before `what`, and `instead` for it. */
+static void replace(bridge_text *out, const char **from, const cel__json *what, const char *instead, size_t n)
 {
-        bridge_text_put(out, *from, (size_t)(what->at - *from));
+        bridge_text_put(out, *from, (size_t)(what->begin - *from));
         bridge_text_put(out, instead, n);
         *from = what->end;
 }
 
 /* A text may be JSON itself. Errors are in out->error. */
-static void hide_within(const cel__scan *string, const char *instead, bridge_text *out, const char **from,
+static void hide_within(const cel__json *string, const char *instead, bridge_text *out, const char **from,
                         int texts)
 {
-        size_t n = (size_t)(string->end - string->at);
+        size_t n = cel__json_bytes(string);
         bridge_text inner = {.bytes_max = SIZE_MAX / 2}, quoted = inner;
-        json_error_t error;
+        cel_auto_free char *said = NULL;
 
-        if (texts == TEXTS_MAX || !memmem(string->at, n, sign, SIGN_BYTES))
+        if (texts == TEXTS_MAX || !memmem(string->begin, n, sign, SIGN_BYTES))
                 return;
-        json_t *json = cel__json_load(string->at, n, JSON_DECODE_ANY | JSON_ALLOW_NUL, &error);
-        if (!json && json_error_code(&error) == json_error_out_of_memory)
+        if (bridge_json_unquote(string->begin, n, CEL__JSON_ZEROS, &said, &n) == CEL_ENOMEM)
                 out->error = CEL_ENOMEM;
-        if (json && hide(json_string_value(json), json_string_length(json), instead, &inner, texts + 1)) {
+        if (said && hide(said, n, instead, &inner, texts + 1)) {
                 bridge_text_put_json(&quoted, inner.bytes, inner.n);
                 replace(out, from, string, quoted.bytes, quoted.n);
                 if (inner.error < 0 || quoted.error < 0)
@@ -83,48 +83,49 @@ static void hide_within(const cel__scan *string, const char *instead, bridge_tex
         }
         bridge_text_fini(&inner);
         bridge_text_fini(&quoted);
-        json_decref(json);
+}
+
+static bool is_null(const cel__json *value)
+{
+        return cel__json_bytes(value) == 4 && memcmp(value->begin, "null", 4) == 0;
 }
 
 /* `texts`: how many this text is within. */
 static bool hide(const char *text, size_t n, const char *instead, bridge_text *out, int texts)
 {
-        cel__scan s = {.at = text, .end = text + n};
-        const char *from = text, *found = n > 0 ? memmem(text, n, sign, SIGN_BYTES) : NULL;
+        const char *at = text, *end = text + n, *from = text;
+        const char *found = n > 0 ? memmem(text, n, sign, SIGN_BYTES) : NULL;
         const char *context_end = text; /* until there, each member is one of a context */
 
-        while (s.at < s.end && (found || s.at < context_end)) {
-                const char *name = s.at < context_end ? memchr(s.at, '"', (size_t)(s.end - s.at))
-                                                      : find_next(&s, &found);
+        while (at < end && (found || at < context_end)) {
+                const char *name = at < context_end ? memchr(at, '"', (size_t)(end - at))
+                                                    : find_next(at, end, &found);
 
                 if (!name)
                         break;
-                s.at = name;
-                cel__scan_string(&s);
-                size_t name_n = (size_t)(s.at - name);
+                const cel__json string = {.begin = name, .end = cel__json_skip_value(name, end)};
+                size_t name_n = cel__json_bytes(&string);
 
-                if (!cel__scan_one(&s, ':')) {
-                        hide_within(&(cel__scan){name, name + name_n}, instead, out, &from, texts);
+                at = cel__json_skip_space(string.end, end);
+                if (at == end || *at != ':') {
+                        hide_within(&string, instead, out, &from, texts);
                         continue;
                 }
-                cel__scan_space(&s);
+                at = cel__json_skip_space(at + 1, end);
                 bool begins = name >= context_end && name_n > SIGN_BYTES &&
                               memcmp(name + 1, sign, SIGN_BYTES) == 0;
                 bool secret = (begins || name < context_end) && bridge_is_secret(name, name_n);
 
                 if (!begins && !secret) /* its value is not looked for, but looked into */
                         continue;
-                cel__scan value = s;
+                const cel__json value = {.begin = at, .end = cel__json_skip_value(at, end)};
 
-                cel__scan_value(&value);
-                value.end = value.at;
-                value.at = s.at;
                 if (value.end > context_end)
                         context_end = value.end;
                 if (!secret)
                         continue;
-                s.at = value.end;
-                if (value.end - value.at != 4 || memcmp(value.at, "null", 4) != 0)
+                at = value.end;
+                if (!is_null(&value))
                         replace(out, &from, &value, instead, strlen(instead));
         }
         if (from == text && out->error == 0)

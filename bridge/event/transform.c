@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Design notes. The notification is borrowed, and may be large, so it is not copied: the containers on the way to a change are,
- * one level each, and what they hold is shared. */
+ * Design notes. The notification is borrowed, and may be large, so it is not copied: the containers on the way to a change are opened,
+ * one level each, and what they hold stays slices of its text. */
 #include "bridge/event/transform.h"
 
-#include "base/json_scan.h"
+#include "base/json.h"
 #include "bridge/event/message.h"
 #include "bridge/text/json.h"
 #include "bridge/verdict/said.h"
+#include "notify/decode.h"
 
 #include <celadon/error.h>
 #include <stdio.h>
@@ -21,18 +22,6 @@ bool bridge_transform_is_empty(const bridge_transform *t)
 static const char *last_token(const bridge_pointer *p)
 {
         return p->tokens[p->tokens_n - 1];
-}
-
-/* A copy of an object or an array that has all of it; NULL: no memory. jansson leaves out what it has no memory for. */
-static json_t *copy(const json_t *container)
-{
-        json_t *made = json_copy((json_t *)container);
-
-        if (json_object_size(made) == json_object_size(container) &&
-            json_array_size(made) == json_array_size(container))
-                return made;
-        json_decref(made);
-        return NULL;
 }
 
 static json_t *child_of(const json_t *container, const char *token)
@@ -59,26 +48,36 @@ static int put_child(json_t *container, const char *token, json_t *value)
         return r < 0 ? CEL_ENOMEM : 0;
 }
 
-/* The container that holds what the pointer points to, private to `root` with all containers on the way, so that it may
- * be changed. `create`: objects that are not there are made.
- * Errors: CEL_ENOTFOUND; CEL_EINVAL: on the way is what is no container; CEL_ENOMEM. */
-static int open_path(json_t *root, const bridge_pointer *p, bool create, json_t **ret_container)
+typedef enum way {
+        AS_IT_IS,
+        ONLY_OBJECTS, /* the way leads through no array */
+        CREATING,     /* objects that are not there are made */
+} way;
+
+/* The container that holds what the pointer points to, private to `root` with all containers on the way, so that it may be changed.
+ * Errors: CEL_EINVAL: something on the way is missing, or no container; CEL_ENOMEM. */
+static int open_path(json_t *root, const bridge_pointer *p, way how, json_t **ret_container)
 {
         json_t *at = root;
 
         for (size_t i = 0; i + 1 < p->tokens_n; i++) {
-                json_t *child = child_of(at, p->tokens[i]);
+                json_t *child = how == ONLY_OBJECTS ? json_object_get(at, p->tokens[i])
+                                                    : child_of(at, p->tokens[i]);
+                int r = 0;
 
-                if (!child && (!create || !json_is_object(at)))
-                        return create ? CEL_EINVAL : CEL_ENOTFOUND;
-                if (child && !json_is_object(child) && !json_is_array(child))
-                        return create ? CEL_EINVAL : CEL_ENOTFOUND;
-                json_t *private = child ? copy(child) : json_object();
-                int r = put_child(at, p->tokens[i], private);
-
+                if (!child && (how != CREATING || !json_is_object(at)))
+                        return CEL_EINVAL;
+                if (!child)
+                        child = json_object();
+                else if (child->refcount == 1 && (json_is_object(child) || json_is_array(child)))
+                        json_incref(child); /* an earlier step has opened it */
+                else
+                        r = bridge_slice_open(child, &child);
+                if (r >= 0)
+                        r = put_child(at, p->tokens[i], child);
                 if (r < 0)
                         return r;
-                at = private;
+                at = child;
         }
         *ret_container = at;
         return 0;
@@ -89,7 +88,7 @@ static int set(json_t *root, const bridge_pointer *to, json_t *value)
 {
         json_t *container;
         size_t index;
-        int r = open_path(root, to, true, &container);
+        int r = open_path(root, to, CREATING, &container);
 
         if (r >= 0 && json_is_array(container) && strcmp(last_token(to), "-") != 0 &&
             (!bridge_pointer_index(last_token(to), &index) || index >= json_array_size(container)))
@@ -100,15 +99,16 @@ static int set(json_t *root, const bridge_pointer *to, json_t *value)
         return r;
 }
 
-/* Remove a member or an item, if it is there. */
-static int drop(json_t *root, const bridge_pointer *p)
+/* Remove a member or an item, if it is there. Owns: *ret_removed is yours; NULL: it is not there. */
+static int remove_child(json_t *root, const bridge_pointer *p, json_t **ret_removed)
 {
         json_t *container;
         size_t index;
-        int r = open_path(root, p, false, &container);
+        int r = open_path(root, p, AS_IT_IS, &container);
 
         if (r < 0)
-                return r == CEL_ENOTFOUND ? 0 : r;
+                return r == CEL_EINVAL ? 0 : r;
+        *ret_removed = json_incref(child_of(container, last_token(p)));
         if (json_is_object(container))
                 json_object_del(container, last_token(p));
         else if (bridge_pointer_index(last_token(p), &index))
@@ -116,44 +116,30 @@ static int drop(json_t *root, const bridge_pointer *p)
         return 0;
 }
 
-/* The member that the pointer leads to through objects only; an array is picked whole or not at all. */
-static json_t *find_in_objects(const json_t *root, const bridge_pointer *p)
+/* An array is picked whole or not at all. */
+static int pick(const bridge_pointer *p, json_t *from, json_t *to)
 {
-        json_t *at = (json_t *)root;
+        json_t *container;
+        int r = open_path(from, p, ONLY_OBJECTS, &container);
 
-        for (size_t i = 0; i < p->tokens_n && at; i++)
-                at = json_object_get(at, p->tokens[i]);
-        return at;
+        if (r < 0)
+                return r == CEL_EINVAL ? 0 : r;
+        json_t *found = json_object_get(container, last_token(p));
+        return found ? set(to, p, json_incref(found)) : 0;
 }
 
-static int pick(const bridge_transform *t, const json_t *from, json_t *to)
+/* Drop, and then rename. */
+static int remove_all(const bridge_transform *t, json_t *root)
 {
         int r = 0;
 
-        for (size_t i = 0; i < t->pick_n && r >= 0; i++) {
-                json_t *found = find_in_objects(from, &t->pick[i]);
+        for (size_t i = 0; i < t->drop_n + t->rename_n && r >= 0; i++) {
+                const bridge_rename *rename = i < t->drop_n ? NULL : &t->rename[i - t->drop_n];
+                json_auto_t *removed = NULL;
 
-                if (found)
-                        r = set(to, &t->pick[i], json_incref(found));
-        }
-        return r;
-}
-
-static int rename_all(const bridge_transform *t, json_t *root)
-{
-        int r = 0;
-
-        for (size_t i = 0; i < t->rename_n && r >= 0; i++) {
-                json_t *found = bridge_pointer_get(&t->rename[i].from, root);
-
-                if (!found)
-                        continue;
-                json_incref(found);
-                r = drop(root, &t->rename[i].from);
-                if (r >= 0)
-                        r = set(root, &t->rename[i].to, found);
-                else
-                        json_decref(found);
+                r = remove_child(root, rename ? &rename->from : &t->drop[i], &removed);
+                if (rename && removed)
+                        r = set(root, &rename->to, CEL_TAKE(removed));
         }
         return r;
 }
@@ -162,7 +148,7 @@ static int make_value(const bridge_new_value *v, const bridge_event *event, char
 
 static int make_items(const bridge_new_value *v, const bridge_event *event, char *why, json_t **ret_value)
 {
-        json_t *made = copy(v->literal), *item;
+        json_t *made = json_copy(v->literal), *item; /* it is empty */
         int r = made ? 0 : CEL_ENOMEM;
 
         for (size_t i = 0; i < v->items_n && r >= 0; i++) {
@@ -232,10 +218,10 @@ static bool has_body(const bridge_new_value *v)
 static bool loses_event(const bridge_transform *t, const bridge_event *event)
 {
         const cel_notification *n = event->notification;
-        cel__scan s = {.at = n->body, .end = n->body + n->body_bytes};
+        const char *end = n->body + n->body_bytes, *first = cel__json_skip_space(n->body, end);
         cel_auto_free char *alert = NULL;
 
-        if (n->body && !cel__scan_one(&s, '{') && !cel__scan_one(&s, '[') &&
+        if (n->body && (first == end || (*first != '{' && *first != '[')) &&
             (n->body_bytes == 0 || !bridge_is_json_type(n->raw->content_type)))
                 return false;
         for (size_t i = 0; i < t->set_n; i++)
@@ -244,53 +230,38 @@ static bool loses_event(const bridge_transform *t, const bridge_event *event)
         return cel_headers_get_str(n->raw->headers, BRIDGE_DEAD_ROUTE, &alert) == CEL_ENOTFOUND;
 }
 
-/* Make the transformed event. Parts that did not change are shared with the event. The result is yours; free it before the event goes. */
-static int apply(const bridge_transform *t, const bridge_event *event, char why[BRIDGE_TRANSFORM_WHY_BYTES],
-                 json_t **ret_json)
-{
-        const json_t *message;
-        int r = cel_notification_parse(event->notification, &message);
-
-        if (r < 0)
-                return r;
-        bool only_sets = t->pick_n + t->drop_n + t->rename_n == 0;
-
-        if (!message && (!only_sets || loses_event(t, event))) {
-                snprintf(why, BRIDGE_TRANSFORM_WHY_BYTES, "%.240s", event->notification->unreadable);
-                return CEL_EINVAL;
-        }
-        /* Text that is no JSON goes, unless `set` has a place for it. */
-        json_t *root = t->pick_n > 0 || !message ? json_object() : copy(message);
-        r = root ? 0 : CEL_ENOMEM;
-
-        snprintf(why, BRIDGE_TRANSFORM_WHY_BYTES,
-                 "a member cannot be set, for on the way to it is what has no members");
-        if (r >= 0)
-                r = pick(t, message, root);
-        for (size_t i = 0; i < t->drop_n && r >= 0; i++)
-                r = drop(root, &t->drop[i]);
-        if (r >= 0)
-                r = rename_all(t, root);
-        if (r >= 0)
-                r = set_all(t, event, why, root);
-        if (r >= 0)
-                *ret_json = root;
-        else
-                json_decref(root);
-        return r;
-}
-
 int bridge_transform_write(const bridge_transform *t, const bridge_event *event,
                            char why[BRIDGE_TRANSFORM_WHY_BYTES], bridge_text *out)
 {
-        const char *text = t->numbers_text ? t->numbers_text : "";
-        json_t *json;
-        int r = apply(t, event, why, &json);
+        const cel__on_demand *on_demand = event->notification->on_demand;
+        bool is_json = event->notification->message || on_demand;
+        bool only_sets = t->pick_n + t->drop_n + t->rename_n == 0;
 
+        if (on_demand && on_demand->too_large) /* opening it may take as much memory as parsing */
+                return CEL_EFULL;
+        if (!is_json && (!only_sets || loses_event(t, event))) {
+                snprintf(why, BRIDGE_TRANSFORM_WHY_BYTES, "%.240s", event->notification->unreadable);
+                return CEL_EINVAL;
+        }
+        size_t n = 2;
+        const char *text = is_json ? bridge_event_text(event, &n)
+                                   : "{}"; /* text that is no JSON goes, unless `set` has a place for it */
+        json_auto_t *whole = bridge_slice(text, n), *from = NULL;
+
+        int r = bridge_slice_open(whole, &from);
+        json_auto_t *root = t->pick_n > 0 ? json_object() : CEL_TAKE(from);
+        if (!root)
+                return CEL_ENOMEM;
+        snprintf(why, BRIDGE_TRANSFORM_WHY_BYTES,
+                 "a member cannot be set, for on the way to it is what has no members");
+        for (size_t i = 0; i < t->pick_n && r >= 0; i++)
+                r = pick(&t->pick[i], from, root);
+        if (r >= 0)
+                r = remove_all(t, root);
+        if (r >= 0)
+                r = set_all(t, event, why, root);
         if (r < 0)
                 return r;
-        r = bridge_event_write(event, json,
-                               &(bridge_parsed){.json = t->numbers, .text = text, .n = strlen(text)}, out);
-        json_decref(json);
-        return r;
+        bridge_put_slices(out, root);
+        return out->error;
 }

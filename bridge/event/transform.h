@@ -19,6 +19,7 @@ typedef struct bridge_rename {
 typedef struct bridge_new_value {
         bridge_template *text; /* of kind DATA; NULL: `literal` it is */
         json_t *literal;       /* a number, a truth value or null; [] or {}, which get the items */
+        char *number;          /* as it was typed: `literal` is a slice of this */
         struct bridge_new_value *items;
         size_t items_n;
         char *name; /* of an item of an object */
@@ -39,9 +40,7 @@ typedef struct bridge_transform {
         size_t rename_n;
         bridge_set *set;
         size_t set_n;
-        json_t *numbers;    /* all numbers that `set` writes, in a list */
-        char *numbers_text; /* the text of the list, with each number as it was typed */
-        char *jq;           /* a program in place of all these, see jq_program.h; NULL: none */
+        char *jq; /* a program in place of all these, see jq_program.h; NULL: none */
 } bridge_transform;
 
 /* Of the steps: what jq does is not done here. */

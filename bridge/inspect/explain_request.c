@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/inspect/explain.h"
 
+#include "base/json.h"
 #include "base/uuid.h"
 #include "bridge/entry/incoming.h"
 #include "bridge/inspect/sample.h"
-#include "bridge/text/numbers.h"
 
 #include <string.h>
 
@@ -27,11 +27,13 @@ static int message_json(const bridge_entry_config *entry, const bridge_entry_mes
 {
         if (made->whole.n == 0)
                 return bridge_sample_write(&made->message, NULL, ret_json);
-        json_t *whole;
-        int r = bridge_numbers_read(made->whole.bytes, made->whole.n, &whole);
+        cel__json_reader reader;
 
-        if (r < 0)
-                return r;
+        cel__json_reader_init(&reader, made->whole.bytes, made->whole.n, CEL__JSON_PYTHON,
+                              CEL__JSON_LEVELS_MAX);
+        json_t *whole = cel__json_load(&reader);
+        if (!whole)
+                return reader.error;
         *ret_json = json_pack("{s:s, s:s, s:s*, s:o}", "exchange", entry->exchange, "topic", entry->topic,
                               "server", entry->rpc.server ? made->key.bytes : NULL,
                               entry->event_type ? "notification" : "call", whole);

@@ -2,9 +2,10 @@
 #include "bridge/inspect/sample.h"
 
 #include "base/base64.h"
+#include "base/json.h"
 #include "bridge/event/tokens.h"
-#include "bridge/text/numbers.h"
-#include "bridge/text/text.h"
+#include "bridge/text/json.h"
+#include "bridge/text/slices.h"
 #include "bridge/text/typed.h"
 
 #include <stdio.h>
@@ -110,7 +111,7 @@ static int read_base64(bridge_sample *sample, const char *base64, char *why)
         return 0;
 }
 
-/* `text` is all of the sample. */
+/* `text` is all of the sample, if that is JSON. */
 static int read_body(bridge_sample *sample, const char *text, size_t n, char *why)
 {
         const json_t *body = json_object_get(sample->json, "body");
@@ -124,13 +125,15 @@ static int read_body(bridge_sample *sample, const char *text, size_t n, char *wh
                 return 0;
         }
         bridge_text json = {.bytes_max = SIZE_MAX / 2};
-        int r = bridge_numbers_write(body, &(bridge_parsed){.json = sample->json, .text = text, .n = n}, 1,
-                                     &json);
 
+        if (bridge_member_find(text, n, "body", &text, &n))
+                bridge_put_compact(&json, text, n, CEL__JSON_LEVELS_MAX);
+        else
+                bridge_put_slices(&json, body);
         sample->body = json.bytes;
         sample->message.body = json.bytes;
         sample->message.body_bytes = json.n;
-        return r;
+        return json.error;
 }
 
 static bool tells_more(const json_t *json)
@@ -154,14 +157,17 @@ static int take_whole(bridge_sample *sample, const char *text, size_t n, const j
 int bridge_sample_init(bridge_sample *sample, const char *text, size_t n, char why[BRIDGE_SAMPLE_WHY_BYTES])
 {
         char problem[BRIDGE_TYPED_WHY_BYTES];
-        json_t *strict = NULL;
+        cel__json_reader reader;
         bool is_strict;
-        int r = bridge_numbers_read(text, n, &strict);
+        int r;
+
+        cel__json_reader_init(&reader, text, n, CEL__JSON_PYTHON, CEL__JSON_LEVELS_MAX);
+        json_t *strict = cel__json_load(&reader);
         bridge_sample s = {.json = strict};
 
         *why = '\0';
-        if (r == CEL_ENOMEM)
-                return r;
+        if (reader.error == CEL_ENOMEM)
+                return CEL_ENOMEM;
         if (!strict)
                 s.json = bridge_read_typed_json(text, n, &is_strict, problem);
         if (!tells_more(s.json)) {
@@ -175,7 +181,7 @@ int bridge_sample_init(bridge_sample *sample, const char *text, size_t n, char w
         if (r >= 0)
                 r = read_headers(&s, json_object_get(s.json, "headers"), why);
         if (r >= 0)
-                r = read_body(&s, text, n, why);
+                r = read_body(&s, text, strict ? n : 0, why);
         if (r >= 0)
                 *sample = s;
         else

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/request/answer_text.h"
 
-#include "base/json_scan.h"
+#include "base/json.h"
 #include "base/utf8.h"
 #include "bridge/event/tokens.h"
 #include "bridge/verdict/attempts.h"
@@ -82,18 +82,15 @@ static void hide_all(char *line, const char *secret, size_t n)
 static void hide_members(char *line)
 {
         while ((line = strchr(line, '"'))) {
-                cel__scan s = {.at = line, .end = line + strlen(line)};
+                const char *name = line, *end = line + strlen(line);
+                size_t name_n = (size_t)(cel__json_skip_value(name, end) - name);
+                const char *colon = cel__json_skip_space(name + name_n, end);
 
-                cel__scan_string(&s);
-                size_t name_n = (size_t)(s.at - line);
-                const char *name = line;
                 line += name_n;
-                if (!cel__scan_one(&s, ':') || !bridge_is_secret(name, name_n))
+                if (*colon != ':' || !bridge_is_secret(name, name_n))
                         continue;
-                cel__scan_space(&s);
-                line += s.at - line;
-                cel__scan_value(&s);
-                line = hide(line, (size_t)(s.at - line));
+                line += cel__json_skip_space(colon + 1, end) - line;
+                line = hide(line, (size_t)(cel__json_skip_value(line, end) - line));
         }
 }
 

@@ -219,15 +219,24 @@ static void add_content(bridge_request *request)
 /* The context of an RPC request, which is JSON, in base64. */
 static int add_context(bridge_request *request, char *why)
 {
+        static const char prefix[] = "_context_";
         const bridge_rpc_request *rpc = request->event.rpc;
         bridge_text json = {.bytes_max = SIZE_MAX / 2}, value = {.bytes_max = CEL_HTTP_HEADER_BYTES_MAX};
 
         if (!rpc || !request->route->from.send_context)
                 return 0;
-        const bridge_parsed from = {
-                .json = rpc->context, .text = rpc->text, .n = strlen(rpc->text), .prefix = "_context_"};
+        json_auto_t *whole = bridge_slice(rpc->text, strlen(rpc->text)), *members = NULL,
+                    *context = json_object();
+        const char *name;
+        json_t *member;
 
-        value.error = bridge_numbers_write(rpc->context, &from, 1, &json);
+        json.error = bridge_slice_open(whole, &members);
+        json_object_foreach (members, name, member)
+                if (strncmp(name, prefix, strlen(prefix)) == 0 &&
+                    json_object_set(context, name + strlen(prefix), member) < 0)
+                        json.error = CEL_ENOMEM;
+        bridge_put_slices(&json, context);
+        value.error = json.error;
         bridge_text_put_base64(&value, json.bytes, json.n);
         bridge_text_fini(&json);
         if (value.error >= 0) {

@@ -1,25 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/request/rpc_event.h"
 
+#include "base/json.h"
 #include "bridge/text/json.h"
-#include "bridge/text/numbers.h"
+#include "bridge/text/slices.h"
 
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
 /* The arguments as JSON, with all digits of their numbers. The result is yours; NULL: out of memory. */
-static char *write_args(cel_request *request, const char *whole)
+static char *write_args(const char *whole)
 {
-        const json_t *args = cel_request_args(request);
         bridge_text text = {.bytes_max = SIZE_MAX / 2};
-        bridge_parsed from = {.json = args};
+        const char *args = "{}";
+        size_t n = strlen(args);
 
-        if (!args)
-                return strdup("{}");
-        bool found = bridge_member_find(whole, strlen(whole), "args", &from.text, &from.n);
-
-        if (bridge_numbers_write(args, &from, found, &text) < 0)
+        bridge_member_find(whole, strlen(whole), "args", &args, &n);
+        bridge_put_compact(&text, args, n, CEL__JSON_LEVELS_MAX);
+        if (text.error < 0)
                 bridge_text_fini(&text);
         return text.bytes;
 }
@@ -32,7 +31,7 @@ int bridge_rpc_event_init(bridge_rpc_event *event, cel_request *request, const b
 
         const char *whole = cel_request_text(request);
 
-        *event = (bridge_rpc_event){.text = whole ? write_args(request, whole) : NULL};
+        *event = (bridge_rpc_event){.text = whole ? write_args(whole) : NULL};
         if (!event->text)
                 return CEL_ENOMEM;
         event->rpc = (bridge_rpc_request){.method = cel_request_method(request),

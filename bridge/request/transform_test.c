@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/json.h"
 #include "bridge/config/config.h"
 #include "bridge/request/request.h"
 #include "fixture.h"
@@ -18,10 +19,20 @@ static void on_error(const char *line, void *arg)
         CHECK_STR(line, "");
 }
 
+static json_t *load(const char *text)
+{
+        cel__json_reader reader;
+
+        cel__json_reader_init(&reader, text, strlen(text), CEL__JSON_PYTHON, CEL__JSON_LEVELS_MAX);
+        json_t *json = cel__json_load(&reader);
+        CHECK(json);
+        return json;
+}
+
 /* What the transform, in YAML, makes of the message; or, if that begins with `!`, why it makes nothing. */
 static void check_transform_of(const char *yaml, const char *text, const char *expected)
 {
-        json_t *message = NULL;
+        json_t *message = load(text);
         bridge_text made = {.bytes_max = 10000};
         cel_message raw = {.exchange = "nova"};
         cel_notification n = {.event_type = "a.b", .text = text, .text_bytes = strlen(text), .raw = &raw};
@@ -29,7 +40,6 @@ static void check_transform_of(const char *yaml, const char *text, const char *e
         cel_auto(bridge_config) *config = NULL;
         char why[BRIDGE_TRANSFORM_WHY_BYTES], whole[2048];
 
-        CHECK_INT(bridge_numbers_read(text, strlen(text), &message), 0);
         n.message = message;
         snprintf(whole, sizeof(whole),
                  "transport: rabbit://h/\nroutes: [{name: a, from: {notifications: {}}, to: {url: "
@@ -37,7 +47,6 @@ static void check_transform_of(const char *yaml, const char *text, const char *e
                  yaml);
         CHECK_INT(bridge_config_parse("f", whole, strlen(whole), on_error, NULL, &config), 0);
         int r = bridge_transform_write(&config->routes[0]->to.transform, &event, why, &made);
-        json_t *before = NULL;
 
         if (*expected == '!') {
                 CHECK_INT(r, CEL_EINVAL);
@@ -47,7 +56,7 @@ static void check_transform_of(const char *yaml, const char *text, const char *e
                 CHECK_STR(made.bytes, expected);
         }
         bridge_text_fini(&made);
-        CHECK_INT(bridge_numbers_read(text, strlen(text), &before), 0);
+        json_t *before = load(text);
         CHECK(json_equal(message, before)); /* what is borrowed stays as it is */
         json_decref(before);
         json_decref(message);

@@ -2,7 +2,6 @@
  *
  * Design notes. A call is acknowledged before it is made, as oslo.messaging's servers do, or after its reply, as the route says.
  * A cast is acknowledged only with a proof (settle.h), whatever the route says: nobody would notice its loss. */
-#include "base/json_scan.h"
 #include "bridge/event/message.h"
 #include "bridge/request/prepare.h"
 #include "bridge/request/rpc_event.h"
@@ -13,7 +12,7 @@
 #include "bridge/route/needs.h"
 #include "bridge/route/settle.h"
 #include "bridge/route/source.h"
-#include "bridge/text/numbers.h"
+#include "bridge/text/slices.h"
 #include "bridge/verdict/said.h"
 
 #include <stdint.h>
@@ -95,16 +94,10 @@ static int fail_here(cel_request *request, const char *why)
 static int reply_json(cel_request *request, const char *body, size_t n)
 {
         bridge_text result = {.bytes_max = SIZE_MAX / 2};
-        json_t *json;
-        int r = bridge_numbers_read(body, n, &json);
 
-        if (r < 0)
-                return r;
-        r = bridge_numbers_write(json, &(bridge_parsed){.json = json, .text = body, .n = n}, 1, &result);
-        if (r >= 0)
-                r = cel_request_reply_text(request, result.bytes);
+        bridge_put_compact(&result, body, n, RESULT_DEPTH_MAX);
+        int r = result.error < 0 ? result.error : cel_request_reply_text(request, result.bytes);
         bridge_text_fini(&result);
-        json_decref(json);
         return r;
 }
 
@@ -120,7 +113,7 @@ static int reply_with_answer(cel_request *request, const bridge_route *route, co
                 return fail_here(request, BRIDGE_ANSWER_TOO_LONG);
         if (!cel_memory_limit_takes_json(route->fleet->commons.memory, body, n))
                 return fail_here(request, "the answer would need more than a quarter of mem_max when parsed");
-        return cel__json_is_shallow(body, n, RESULT_DEPTH_MAX) && reply_json(request, body, n) >= 0
+        return reply_json(request, body, n) >= 0
                        ? 0
                        : fail_here(request, "the API's answer is no JSON, or nested too deep");
 }

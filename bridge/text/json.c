@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/text/json.h"
 
-#include "base/json_scan.h"
+#include "base/json.h"
 #include "bridge/text/wall_time.h"
 
 #include <celadon/error.h>
@@ -13,56 +13,57 @@
 
 int bridge_json_read(const char *text, size_t n, json_t **ret_json)
 {
-        json_error_t error;
-        json_t *json;
+        cel__json_reader reader;
 
-        if (!cel__json_is_shallow(text, n, BRIDGE_JSON_DEPTH_MAX))
-                return CEL_EDECODE;
-        json = cel__json_load(text, n, 0, &error);
-        if (!json)
-                return json_error_code(&error) == json_error_out_of_memory ? CEL_ENOMEM : CEL_EDECODE;
-        *ret_json = json;
+        cel__json_reader_init(&reader, text, n, 0, BRIDGE_JSON_DEPTH_MAX);
+        json_auto_t *json = cel__json_load(&reader);
+        if (!json_is_object(json) && !json_is_array(json))
+                return reader.error == CEL_ENOMEM ? CEL_ENOMEM : CEL_EDECODE;
+        *ret_json = CEL_TAKE(json);
         return 0;
-}
-
-/* Is the string, in its quotes, this name? */
-static bool is_name(const char *string, size_t n, const char *name)
-{
-        if (!memchr(string, '\\', n))
-                return n == strlen(name) + 2 && memcmp(string + 1, name, n - 2) == 0;
-        json_t *json = json_loadb(string, n, JSON_DECODE_ANY, NULL);
-        bool same = json_is_string(json) && strcmp(json_string_value(json), name) == 0;
-
-        json_decref(json);
-        return same;
 }
 
 bool bridge_member_find(const char *text, size_t n, const char *name, const char **ret_member, size_t *ret_n)
 {
-        cel__scan s = {.at = text, .end = text + n}, key, value;
+        size_t name_n = strlen(name), said_n;
+        cel__json_reader reader;
         bool found = false;
 
-        while (cel__scan_member(&s, &key, &value)) {
-                if (!is_name(key.at, (size_t)(key.end - key.at), name))
+        cel__json_reader_init(&reader, text, n, CEL__JSON_OUTLINE, 1);
+        cel__json_next(&reader);
+        while (cel__json_next(&reader) && reader.name.kind) {
+                cel_auto_free char *copy = NULL;
+                const char *said = cel__json_said(&reader.name, &said_n, &copy);
+
+                if (!said || said_n != name_n || memcmp(said, name, name_n) != 0)
                         continue;
-                *ret_member = value.at;
-                *ret_n = (size_t)(value.end - value.at);
+                *ret_member = reader.value.begin;
+                *ret_n = cel__json_bytes(&reader.value);
                 found = true;
         }
         return found;
 }
 
+int bridge_json_unquote(const char *string, size_t n, unsigned flags, char **ret_said, size_t *ret_n)
+{
+        cel__json_reader reader;
+
+        cel__json_reader_init(&reader, string, n, flags, 0);
+        if (cel__json_check(&reader) != CEL__JSON_STRING)
+                return CEL_EINVAL;
+        *ret_said = malloc(n + 1);
+        if (!*ret_said)
+                return CEL_ENOMEM;
+        *ret_n = cel__json_unescape(&reader.value, *ret_said);
+        return 0;
+}
+
 char *bridge_member_text(const char *text, size_t n, const char *name)
 {
-        const char *member;
-        size_t member_n;
+        char *said = NULL;
 
-        if (!bridge_member_find(text, n, name, &member, &member_n) || *member != '"')
-                return NULL;
-        json_t *json = json_loadb(member, member_n, JSON_DECODE_ANY, NULL);
-        char *said = json ? strdup(json_string_value(json)) : NULL;
-
-        json_decref(json);
+        if (bridge_member_find(text, n, name, &text, &n))
+                bridge_json_unquote(text, n, 0, &said, &n);
         return said;
 }
 
@@ -94,17 +95,12 @@ static size_t put_number(const char *from, size_t n, char *to)
 
 void bridge_json_shorten(char *text)
 {
-        cel__scan s = {.at = text, .end = text + strlen(text)};
+        size_t n;
 
-        while (s.at < s.end) {
-                const char *from = s.at;
+        for (const char *from = text, *end = from + strlen(from); from < end; from += n) {
                 bool is_number = isdigit((unsigned char)*from) || *from == '-';
 
-                if (*from == '"')
-                        cel__scan_string(&s);
-                else
-                        s.at += is_number ? strspn(from, "0123456789+-.e") : 1;
-                size_t n = (size_t)(s.at - from);
+                n = is_number || *from == '"' ? (size_t)(cel__json_skip_value(from, end) - from) : 1;
                 if (is_number)
                         text += put_number(from, n, text);
                 else

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * JSON by jansson, as far as a bridge needs more: an answer that is nested deeply must not overrun a task's stack, and 0.1 must not become
+ * What all parts of a bridge do with JSON: read an answer, find one member of a text, and write 0.1 where jansson has
  * 0.10000000000000001. */
 #ifndef CELADON_BRIDGE_JSON_H
 #define CELADON_BRIDGE_JSON_H
@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* jansson recurses into what it reads, and a task has 64 KiB of stack. */
+/* Of what APIs and clients send. jansson writes and frees by recursion, and a task has 64 KiB of stack. */
 enum { BRIDGE_JSON_DEPTH_MAX = 16 };
 
 /* Read an object or an array.
@@ -20,11 +20,16 @@ int bridge_json_read(const char *text, size_t n, json_t **ret_json);
 
 /* Find the member `name` of the object that the `n` bytes of `text` are, as the text that it was: the receiver of a CloudEvent is promised
  * that text, byte for byte, which jansson does not keep; and an event of which only one member is asked for need not be parsed. Of several
- * members with this name, the last one is found, as by JSON parsers. Whether the text is JSON is for a parser to say; if it is not, the answer
+ * members with this name, the last one is found, as by JSON parsers. Whether the text is JSON is not checked; if it is not, the answer
  * may be anything inside of it. Returns false if there is no such member. *ret_member points into `text`. */
 bool bridge_member_find(const char *text, size_t n, const char *name, const char **ret_member, size_t *ret_n);
 
-/* The text that such a member is, without its quotes; NULL: there is none, it is something else, or memory is out.
+/* What the JSON string of `n` bytes says, with a NUL behind it. `flags` are the reader's.
+ * Owns:   *ret_said is yours.
+ * Errors: CEL_EINVAL: it is no string; CEL_ENOMEM. */
+int bridge_json_unquote(const char *string, size_t n, unsigned flags, char **ret_said, size_t *ret_n);
+
+/* The text that a member is, without its quotes; NULL: there is none, it is something else, or memory is out.
  * Owns: it is yours, free() it. */
 char *bridge_member_text(const char *text, size_t n, const char *name);
 

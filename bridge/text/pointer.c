@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/text/pointer.h"
 
+#include "base/json.h"
+#include "bridge/text/json.h"
+
 #include <celadon/error.h>
 #include <stdlib.h>
 #include <string.h>
@@ -105,4 +108,25 @@ json_t *bridge_pointer_get(const bridge_pointer *pointer, const json_t *root)
                         at = NULL;
         }
         return at;
+}
+
+bool bridge_pointer_find(const bridge_pointer *pointer, const char **text, size_t *n)
+{
+        cel__json_reader reader;
+        size_t index;
+
+        for (size_t i = 0; i < pointer->tokens_n; i++) {
+                if (bridge_member_find(*text, *n, pointer->tokens[i], text, n))
+                        continue;
+                cel__json_reader_init(&reader, *text, *n, CEL__JSON_OUTLINE, 1);
+                if (!cel__json_next(&reader) || reader.value.kind != CEL__JSON_ARRAY ||
+                    !bridge_pointer_index(pointer->tokens[i], &index))
+                        return false;
+                for (size_t k = 0; k <= index; k++)
+                        if (!cel__json_next(&reader) || reader.value.kind == CEL__JSON_END)
+                                return false;
+                *text = reader.value.begin;
+                *n = cel__json_bytes(&reader.value);
+        }
+        return true;
 }

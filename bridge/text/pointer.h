@@ -26,6 +26,9 @@ void bridge_pointer_fini(bridge_pointer *pointer);
 /* What it points to, in `root`, of any kind; NULL if there is nothing. Borrowed. */
 json_t *bridge_pointer_get(const bridge_pointer *pointer, const json_t *root);
 
+/* The same in the `*n` bytes of `*text`, which are JSON, and become the slice that it points to. False: there is nothing. */
+bool bridge_pointer_find(const bridge_pointer *pointer, const char **text, size_t *n);
+
 /* The index that a token is in an array: digits without a leading zero. Returns false if it is none. */
 bool bridge_pointer_index(const char *token, size_t *ret_index);
 

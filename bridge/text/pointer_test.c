@@ -11,6 +11,7 @@ static const char document[] = "{\"foo\": [\"bar\", \"baz\"], \"\": 0, \"a/b\": 
                                "\"g|h\": 4, \"i\\\\j\": 5, "
                                "\"k\\\"l\": 6, \" \": 7, \"m~n\": 8}";
 
+/* `root` is made of the document, in whose text the same is found. */
 static json_t *get(const json_t *root, const char *text)
 {
         bridge_pointer pointer;
@@ -18,7 +19,13 @@ static json_t *get(const json_t *root, const char *text)
 
         CHECK_INT(bridge_pointer_parse(text, strlen(text), &pointer, &why), 0);
         json_t *found = bridge_pointer_get(&pointer, root);
+        const char *slice = document;
+        size_t n = strlen(document);
+        json_auto_t *in_text = root && bridge_pointer_find(&pointer, &slice, &n)
+                                       ? json_loadb(slice, n, JSON_DECODE_ANY, NULL)
+                                       : NULL;
 
+        CHECK(found ? json_equal(found, in_text) : !in_text);
         bridge_pointer_fini(&pointer);
         return found;
 }
@@ -32,6 +39,7 @@ TEST(the_examples_of_the_rfc_point_where_it_says)
         CHECK(get(root, "") == root);
         CHECK_INT(json_array_size(get(root, "/foo")), 2);
         CHECK_STR(json_string_value(get(root, "/foo/0")), "bar");
+        CHECK_STR(json_string_value(get(root, "/foo/1")), "baz");
         for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
                 CHECK_INT(json_integer_value(get(root, numbers[i])), i);
         json_decref(root);

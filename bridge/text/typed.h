@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Files as editors, Windows and web pages leave them, and JSON as people type and paste it. The manual promises that all forms here are read;
- * libyaml and jansson want plain UTF-8, and read none of them. A form that is not here gets a sentence that says what is wrong, and no code. */
+ * libyaml and the reader of JSON want plain UTF-8. A form that is not here gets a sentence that says what is wrong, and no code. */
 #ifndef CELADON_BRIDGE_TYPED_H
 #define CELADON_BRIDGE_TYPED_H
 

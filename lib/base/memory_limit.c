@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/memory_limit.h"
 #include "base/assert.h"
-#include "base/json_scan.h"
+#include "base/json.h"
 
 #include <celadon/error.h>
 #include <celadon/log.h>

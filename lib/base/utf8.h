@@ -26,4 +26,15 @@ static inline size_t cel__utf8_read(const uint8_t *at, size_t left, uint32_t *re
         return n;
 }
 
+/* Write one; returns the place behind it. */
+static inline char *cel__utf8_put(char *to, uint32_t character)
+{
+        unsigned more = character < 0x80 ? 0 : character < 0x800 ? 1 : character < 0x10000 ? 2 : 3;
+
+        *to++ = (char)(more == 0 ? character : 0xff80u >> more | character >> 6 * more);
+        while (more-- > 0)
+                *to++ = (char)(0x80 | (character >> 6 * more & 0x3f));
+        return to;
+}
+
 #endif

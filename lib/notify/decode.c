@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "notify/decode.h"
 
-#include "base/json_scan.h"
 #include "wire/body.h"
-#include "wire/json_simple.h"
 #include "wire/notification.h"
 
 #include <stdio.h>
@@ -14,34 +12,30 @@ static int open_notification(const cel_message *message, const void *body, size_
                              cel__on_demand *on_demand, cel__envelope *ret_envelope,
                              cel_notification *ret_notification, char *why, size_t why_bytes)
 {
-        bool may_parse = !on_demand->too_large, may_wait = how == CEL__READ_ON_DEMAND;
-        int r = cel__envelope_peel(body, n, may_parse, may_wait ? CEL__SKIMMED_BYTES_MAX : 0, ret_envelope,
-                                   why, why_bytes);
+        bool is_later = how == CEL__READ_ON_DEMAND;
 
+        if (on_demand->too_large && !is_later)
+                return CEL_EFULL;
+        int r = cel__envelope_open(body, n, ret_envelope, why, why_bytes);
         if (r < 0)
                 return r;
-        if (may_wait && cel__notification_skim(ret_envelope, message, ret_notification)) {
-                on_demand->envelope = ret_envelope;
-                ret_notification->on_demand = on_demand;
-                return 0;
-        }
-        r = may_parse ? cel__envelope_parse(ret_envelope, why, why_bytes) : CEL_EFULL;
-        if (r >= 0)
-                r = cel__notification_from_envelope(ret_envelope, message, ret_notification, why, why_bytes);
-        if (r < 0)
+        r = cel__notification_read(ret_envelope, message, !is_later, ret_notification, why, why_bytes);
+        if (r < 0) {
                 cel__envelope_fini(ret_envelope);
-        return r;
+                return r;
+        }
+        on_demand->envelope = ret_envelope;
+        ret_notification->on_demand = is_later ? on_demand : NULL;
+        return 0;
 }
 
 /* --- Messages that are taken as they are ------------------------------------------------------ */
 
 static bool looks_like_json(const char *text, size_t n)
 {
-        while (n > 0 && *text && strchr(" \t\r\n", *text)) {
-                text++;
-                n--;
-        }
-        return n > 0 && (*text == '{' || *text == '[');
+        const char *first = n > 0 ? cel__json_skip_space(text, text + n) : NULL;
+
+        return first && first < text + n && (*first == '{' || *first == '[');
 }
 
 /* `why` says already why it has no text, if it has none. */
@@ -59,7 +53,7 @@ static int open_as_is(const cel_message *message, const char *body, size_t n, ce
                 return CEL_ENOMEM;
         if (is_text && !is_json)
                 snprintf(why, why_bytes, "the body is no JSON object or array");
-        *ret_envelope = (cel__envelope){.version = 1, .message = json};
+        *ret_envelope = (cel__envelope){.version = 1, .values = json};
         on_demand->envelope = ret_envelope;
         *ret_notification = (cel_notification){
                 .publisher_id = "",
@@ -121,10 +115,9 @@ int cel_notification_parse(const cel_notification *notification, const json_t **
                 return 0;
         if (on_demand->too_large)
                 return CEL_EFULL;
-        json_t **parsed = &on_demand->envelope->message;
-        /* It is simple, or it would have been parsed on the hub: this may be a task's small stack. */
-        if (!*parsed)
-                *parsed = cel__json_read_simple(notification->text, notification->text_bytes);
+        json_t **parsed = &on_demand->envelope->values;
+        if (!*parsed) /* it has been read before, so only memory can fail */
+                cel__json_read(notification->text, notification->text_bytes, "", parsed, NULL, 0);
         *ret_message = *parsed;
         return *parsed ? 0 : CEL_ENOMEM;
 }
@@ -135,8 +128,8 @@ void cel_notification_forget(const cel_notification *notification)
 
         if (!on_demand)
                 return;
-        json_decref(on_demand->envelope->message);
-        on_demand->envelope->message = NULL;
+        json_decref(on_demand->envelope->values);
+        on_demand->envelope->values = NULL;
         if (on_demand->on_forget)
                 on_demand->on_forget(on_demand);
 }

@@ -30,8 +30,8 @@ int cel__notification_body(const cel_message *message, cel__reading how, cel__bu
 /* How much memory it takes to parse that; 0: nobody will. */
 size_t cel__notification_cost(cel__reading how, const void *body, size_t n);
 
-/* Find out what `message` is; `why` is as cel__notification_body() has left it. Recurses over what a stranger sent: for the loop's hub, not
- * for a task's small stack. If on_demand->too_large, nothing is parsed.
+/* Find out what `message` is; `why` is as cel__notification_body() has left it.
+ * If on_demand->too_large, nothing is parsed.
  * Owns:   *ret_envelope is yours. The notification borrows from it, from `message`, from `body`, from `on_demand` and from `why`.
  * Errors: CEL_EDECODE and others that say what is wrong with it, mostly in `why`; CEL_EFULL: it would have to be parsed;
  *         CEL_ENOMEM, which says nothing about it. */

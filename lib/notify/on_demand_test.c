@@ -45,8 +45,8 @@ static void check_same(const cel_notification *a, const cel_notification *b)
         CHECK(json_equal(message, b->message));
 }
 
-/* Whether `inner` is left unparsed, or not because it cannot be read without jansson; it comes to the same. */
-static void check_on_demand(const char *inner, bool is_left)
+/* `inner` is left unparsed, and it comes to the same. */
+static void check_on_demand(const char *inner)
 {
         cel__buf body;
         opened left, parsed;
@@ -60,11 +60,10 @@ static void check_on_demand(const char *inner, bool is_left)
         CHECK_INT(left.r, parsed.r);
         CHECK_STR(left.why, parsed.why);
         if (left.r >= 0) {
-                CHECK_INT(!left.notification.message, is_left);
+                CHECK(!left.notification.message);
                 check_same(&left.notification, &parsed.notification);
-                cel_notification_forget(
-                        &left.notification); /* what was there before it was asked for stays */
-                CHECK_INT(!left.envelope.message, is_left);
+                cel_notification_forget(&left.notification);
+                CHECK(!left.envelope.values);
                 check_same(&left.notification, &parsed.notification);
         }
         opened_fini(&left);
@@ -79,17 +78,34 @@ TEST(a_notification_that_is_parsed_on_demand_is_the_same)
         check_on_demand("{\"event_type\": \"a.b\", \"message_id\": \"1\", \"priority\": \"INFO\", "
                         "\"publisher_id\": null, "
                         "\"timestamp\": \"t\", \"_unique_id\": \"u\", \"_context_request_id\": \"req-1\", "
-                        "\"payload\": {\"event_type\": [1, {\"a\": true}]}}",
-                        true);
-        check_on_demand("{}", true);
-        check_on_demand("{\"event_type\": \"a\", \"event_type\": null}", true);
-        check_on_demand("{\"event_type\": \"a \\\" b\"}", false);
-        check_on_demand("{\"payload\": 1.5}", false);
-        check_on_demand("{\"_unique_id\": 5}", false);
-        check_on_demand("{\"event_type\": 5}", false);
-        check_on_demand("{\"event_type\": \"a\"", false);
+                        "\"payload\": {\"event_type\": [1, {\"a\": true}]}}");
+        check_on_demand("{}");
+        check_on_demand("{\"event_type\": \"a\", \"event_type\": null}");
+        check_on_demand("{\"event_type\": \"a \\\" b\"}");
+        check_on_demand("{\"payload\": 1.5}");
+        check_on_demand("{\"_unique_id\": 5}");
+        check_on_demand("{\"event_type\": 5}");
+        check_on_demand("{\"event_type\": \"a\"");
         memset(long_text, 'x', sizeof(long_text));
         memcpy(long_text, "{\"event_type\": \"", 16);
         memcpy(long_text + sizeof(long_text) - 3, "\"}", 3);
-        check_on_demand(long_text, false);
+        check_on_demand(long_text);
+}
+
+TEST(a_notification_that_is_too_large_to_be_parsed_has_its_strings_whatever_is_in_it)
+{
+        static const char body[] = "{\"payload\": [0.5, NaN], \"event_type\": \"\\u00f6\"}";
+        const cel_message message = {.body = body, .body_bytes = strlen(body)};
+        opened o = {.on_demand.too_large = true};
+        const json_t *json;
+
+        o.r = cel__notification_open(&message, body, strlen(body), CEL__READ_ON_DEMAND, &o.on_demand,
+                                     &o.envelope, &o.notification, o.why, sizeof(o.why));
+        CHECK_INT(o.r, 0);
+        CHECK_STR(o.notification.event_type, "\xc3\xb6");
+        CHECK_INT(cel_notification_parse(&o.notification, &json), CEL_EFULL);
+        opened_fini(&o);
+        o.r = cel__notification_open(&message, body, strlen(body), CEL__READ_PARSED, &o.on_demand,
+                                     &o.envelope, &o.notification, o.why, sizeof(o.why));
+        CHECK_INT(o.r, CEL_EFULL);
 }

@@ -224,7 +224,7 @@ static void fail_to_parse(const cel_notification *n)
         CHECK_INT(cel_notification_parse(n, &message), CEL_EFULL);
 }
 
-TEST(what_would_take_too_much_to_parse_is_handed_over_unparsed_if_that_can_be)
+TEST(what_would_take_too_much_to_parse_is_handed_over_unparsed)
 {
         cel_memory_limit *memory;
         world w;
@@ -234,9 +234,8 @@ TEST(what_would_take_too_much_to_parse_is_handed_over_unparsed_if_that_can_be)
         w.look = fail_to_parse;
         deliver_long(&w, LARGE_BYTES, ",1");
         CHECK_INT(w.handled, 1);
-        deliver_long(&w, LARGE_BYTES, ",1.5"); /* this has to be parsed */
-        CHECK_INT(w.handled, 1);
-        CHECK(strstr(w.seen, " bytes of memory, and a message may have 391384"));
+        deliver_long(&w, LARGE_BYTES, ",1.5");
+        CHECK_INT(w.handled, 2);
         w.seen[0] = '\0';
         deliver_long(&w, 5 * LARGE_BYTES, ",1"); /* its text alone is too much */
         CHECK(strstr(w.seen, " bytes of memory, and a message may have 391384"));

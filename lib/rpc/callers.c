@@ -276,9 +276,8 @@ static int open_reply(callers *c, const void *body, size_t n, char *why, size_t 
         cel__envelope envelope;
         cel__reply reply;
         json_t *result;
-        const char *msg_id;
-        int r = cel__reply_open(body, n, &envelope, &reply, &result, &msg_id, why, why_bytes);
-        bool is_message = r >= 0 || envelope.message;
+        int r = cel__reply_open(body, n, &envelope, &reply, &result, why, why_bytes);
+        bool is_message = reply.msg_id;
 
         if (r >= 0) {
                 cel__envelope_keep_text(&envelope);
@@ -287,8 +286,8 @@ static int open_reply(callers *c, const void *body, size_t n, char *why, size_t 
                 note_invalid_reply(c, why);
                 o.status = r;
                 snprintf(o.why, sizeof(o.why), "%s", why);
-                if (msg_id)
-                        hand_over(c, msg_id, &o);
+                if (*reply.msg_id)
+                        hand_over(c, reply.msg_id, &o);
         }
         cel__envelope_fini(&envelope);
         return is_message ? 0 : r;

@@ -2,7 +2,7 @@
  *
  * A request: its life, and what its handler sees of it. */
 #include "base/assert.h"
-#include "base/json_scan.h"
+#include "base/json.h"
 #include "rpc/server.h"
 #include "wire/body.h"
 #include "wire/failure.h"

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Design notes. What Python peers send is always the same envelope, byte for byte, around a string in which
- * only quotes and backslashes are escaped (all else is escaped inside it). It is unescaped directly, in
- * a fraction of the time that parsing takes. Anything that looks different, wrong or not, goes through
- * jansson; both ways yield the same. */
+ * only quotes and backslashes are escaped (all else is escaped inside it). It is checked and unescaped in one
+ * pass. Anything that looks different, wrong or not, goes through the reader; both ways yield the same. */
 #include "wire/envelope.h"
-#include "base/json_scan.h"
+#include "base/plain.h"
 #include "wire/bytes.h"
 #include "wire/explain.h"
-#include "wire/plain.h"
 #include "wire/version.h"
 
 #include <stdlib.h>
@@ -26,12 +24,16 @@ static bool unescape(const uint8_t *text, size_t n, char *to, size_t *ret_n)
         const char *start = to;
 
         while (text < end) {
-                size_t plain = cel__copy_plain((uint8_t *)to, text, end);
+                size_t plain = 0;
 
-                text += plain;
-                to += plain;
-                if (text == end)
-                        break;
+                if (end - text >= CEL__CHUNK_BYTES) {
+                        memcpy(to, text, CEL__CHUNK_BYTES);
+                        plain = cel__plain_at(text, CEL__CHUNK_BYTES);
+                        text += plain;
+                        to += plain;
+                }
+                if (plain == CEL__CHUNK_BYTES)
+                        continue;
                 uint8_t c = *text++;
                 if (c == '\\') {
                         if (text == end || (*text != '"' && *text != '\\'))
@@ -48,131 +50,98 @@ static bool unescape(const uint8_t *text, size_t n, char *to, size_t *ret_n)
 }
 
 /* Open the envelope if it is the one that Python writes: 1, or 0: try it the other way. */
-static int open_usual(const char *body, size_t n, size_t room, cel__envelope *envelope)
+static int open_usual(const char *body, size_t n, cel__envelope *envelope)
 {
         if (n < PREFIX_BYTES + SUFFIX_BYTES || memcmp(body, prefix, PREFIX_BYTES) != 0 ||
             memcmp(body + n - SUFFIX_BYTES, suffix, SUFFIX_BYTES) != 0)
                 return 0;
 
-        cel_auto_free char *text = malloc(n - PREFIX_BYTES - SUFFIX_BYTES + 1 + room);
+        cel_auto_free char *text = malloc(n - PREFIX_BYTES - SUFFIX_BYTES + 1);
 
         if (!text)
                 return CEL_ENOMEM;
-        if (!unescape((const uint8_t *)body + PREFIX_BYTES, n - PREFIX_BYTES - SUFFIX_BYTES, text,
-                      &envelope->text_bytes))
+        if (!unescape((const uint8_t *)body + PREFIX_BYTES, n - PREFIX_BYTES - SUFFIX_BYTES, text, &n))
                 return 0;
-        envelope->version = 2;
+        *envelope = (cel__envelope){.version = 2, .text = text, .text_bytes = n};
         envelope->unescaped = CEL_TAKE(text);
-        envelope->text = envelope->unescaped;
         return 1;
 }
 
 static int open_any(const char *body, size_t n, cel__envelope *envelope, char *why, size_t why_bytes)
 {
-        const json_t *version, *message;
-        json_t *outer;
-        int r = cel__json_read_object(body, n, "the body", &outer, why, why_bytes);
+        cel_auto_free char *texts = NULL;
+        const char *version = NULL;
+        cel__member members[] = {{CEL__MEMBER("oslo.version"), .text = &version},
+                                 {CEL__MEMBER("oslo.message")}};
+        const cel__json *message = &members[1].found;
+        /* What cannot be an envelope is not read twice. */
+        bool may_be = memchr(body, '\\', n) || memmem(body, n, "oslo.message", strlen("oslo.message"));
+        int r = may_be ? cel__json_pick(body, n, "the body", &(cel__picking){members, 2, .texts = &texts},
+                                        why, why_bytes)
+                       : 0;
 
         if (r < 0)
                 return r;
-        version = json_object_get(outer, "oslo.version");
-        message = json_object_get(outer, "oslo.message");
-        if (!version || !message) {
-                *envelope = (cel__envelope){.version = 1, .text = body, .text_bytes = n, .message = outer};
+        if (!members[0].found.kind || !message->kind) {
+                *envelope = (cel__envelope){.version = 1, .text = body, .text_bytes = n};
                 return 0;
         }
-        envelope->outer = outer;
-        if (!json_is_string(version)) {
+        if (!version) {
                 cel__explain(why, why_bytes, "the envelope's version is not a string; \"2.0\" is supported");
                 return CEL_EVERSION;
         }
-        if (cel__version_compatible("2.0", json_string_value(version)) != 1) {
-                cel__explain(why, why_bytes, "envelope version \"%s\" is not supported; \"2.0\" is",
-                             json_string_value(version));
+        if (cel__version_compatible("2.0", version) != 1) {
+                cel__explain(why, why_bytes, "envelope version \"%s\" is not supported; \"2.0\" is", version);
                 return CEL_EVERSION;
         }
-        if (!json_is_string(message)) {
+        if (!cel__json_is_text(message)) {
                 cel__explain(why, why_bytes, "the envelope's oslo.message is not a string");
                 return CEL_EDECODE;
         }
-        envelope->version = 2;
-        envelope->text = json_string_value(message);
-        envelope->text_bytes = json_string_length(message);
+        char *text = malloc(cel__json_bytes(message) + 1);
+        if (!text)
+                return CEL_ENOMEM;
+        *envelope = (cel__envelope){.version = 2,
+                                    .text = text,
+                                    .text_bytes = cel__json_unescape(message, text),
+                                    .unescaped = text};
         return 0;
-}
-
-int cel__envelope_peel(const void *body, size_t n, bool may_parse, size_t room, cel__envelope *ret_envelope,
-                       char *why, size_t why_bytes)
-{
-        cel__envelope envelope = {0};
-        int r;
-
-        if (n == 0) {
-                cel__explain(why, why_bytes, "the body is empty");
-                return CEL_EDECODE;
-        }
-        r = open_usual(body, n, room, &envelope);
-        if (r == 0)
-                r = may_parse ? open_any(body, n, &envelope, why, why_bytes) : CEL_EFULL;
-        if (r < 0) {
-                cel__envelope_fini(&envelope);
-                return r;
-        }
-        *ret_envelope = envelope;
-        return 0;
-}
-
-int cel__envelope_parse(cel__envelope *envelope, char *why, size_t why_bytes)
-{
-        return envelope->message ? 0
-                                 : cel__json_read_object(envelope->text, envelope->text_bytes,
-                                                         "the message in the envelope", &envelope->message,
-                                                         why, why_bytes);
 }
 
 int cel__envelope_open(const void *body, size_t n, cel__envelope *ret_envelope, char *why, size_t why_bytes)
 {
-        cel__envelope envelope;
-        int r = cel__envelope_peel(body, n, true, 0, &envelope, why, why_bytes);
-
-        if (r < 0)
-                return r;
-        r = cel__envelope_parse(&envelope, why, why_bytes);
-        if (r < 0)
-                cel__envelope_fini(&envelope);
-        else
-                *ret_envelope = envelope;
-        return r;
+        if (n == 0) {
+                cel__explain(why, why_bytes, "the body is empty");
+                return CEL_EDECODE;
+        }
+        int r = open_usual(body, n, ret_envelope);
+        if (r == 0)
+                r = open_any(body, n, ret_envelope, why, why_bytes);
+        return r < 0 ? r : 0;
 }
 
-void cel__envelope_salvage(cel__envelope *envelope, const void *body, size_t n)
+int cel__envelope_pick(cel__envelope *envelope, cel__picking picking, char *why, size_t why_bytes)
 {
-        if (!envelope->text)
-                cel__envelope_peel(body, n, false, 0, envelope, NULL, 0);
-        const char *text = envelope->text ? envelope->text : body;
-        cel__scan s = {.at = text, .end = text + (envelope->text ? envelope->text_bytes : n)}, name, value;
-        json_t *strings = NULL;
-        cel__buf found;
+        const char *what = envelope->version == 2 ? "the message in the envelope" : "the body";
 
-        cel__buf_init(&found, n + 1);
-        while (cel__scan_member(&s, &name, &value)) {
-                if (value.at == value.end || *value.at != '"')
-                        continue;
-                cel__buf_append(&found, cel__buf_used(&found) == 0 ? "{" : ",", 1);
-                cel__buf_append(&found, name.at, (size_t)(value.end - name.at));
+        picking.texts = &envelope->texts;
+        return cel__json_pick(envelope->text, envelope->text_bytes, what, &picking, why, why_bytes);
+}
+
+bool cel__envelope_salvage(cel__envelope *envelope, const void *body, size_t n, cel__member *members,
+                           size_t members_n)
+{
+        if (envelope->text || cel__envelope_open(body, n, envelope, NULL, 0) >= 0) {
+                body = envelope->text;
+                n = envelope->text_bytes;
         }
-        cel__buf_append(&found, "}", 1);
-        cel__json_read_object((const char *)cel__buf_head(&found), cel__buf_used(&found), "", &strings, NULL,
-                              0);
-        cel__buf_fini(&found);
-        json_decref(envelope->message);
-        envelope->message = strings;
+        return cel__json_salvage(body, n, &(cel__picking){members, members_n, .texts = &envelope->texts});
 }
 
 void cel__envelope_fini(cel__envelope *envelope)
 {
-        json_decref(envelope->message);
-        json_decref(envelope->outer);
+        json_decref(envelope->values);
+        free(envelope->texts);
         free(envelope->unescaped);
         *envelope = (cel__envelope){0};
 }

@@ -1,16 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * oslo.messaging's envelope: {"oslo.version": "2.0", "oslo.message": "<the message as JSON text>"}.
- * A body without these two keys is the message itself (version 1).
- *
- * Python peers send JSON that jansson refuses. It is then parsed in a rewritten copy, where
- *
- *  - NaN, Infinity and -Infinity are strings: "NaN", "Infinity", "-Infinity";
- *  - numbers beyond int64 or double are strings of what was sent: "1267650600228229401496703205376";
- *  - half a surrogate pair (\ud800) is U+FFFD;
- *  - so is \u0000 in the name of a member. In values it is kept: see json_string_length().
- *
- * `text` is not affected: whoever passes it on, passes on what was sent. */
+ * A body without these two keys is the message itself (version 1). */
 #ifndef CEL_WIRE_ENVELOPE_H
 #define CEL_WIRE_ENVELOPE_H
 
@@ -22,32 +13,29 @@ typedef struct cel__envelope {
         int version;      /* 2, or 1: no envelope */
         const char *text; /* the message's JSON text, byte for byte; version 1: borrowed, the body itself */
         size_t text_bytes;
-        json_t *message; /* owned: an object */
+        char *unescaped; /* owned; where `text` is in version 2 */
 
-        /* Where `text` is kept in version 2, one of the two. */
-        char *unescaped; /* owned */
-        json_t *outer;   /* owned */
+        /* What decoders have taken out of the message. All owned, and NULL until then. */
+        char *texts;
+        json_t *values; /* all of a notification; the arguments of a request */
 } cel__envelope;
 
-/* Open the envelope in the `n` bytes of `body`; on failure, `why` is a sentence.
+/* Find the message in the `n` bytes of `body`; on failure, `why` is a sentence. No values are made, so this takes no more than `n` bytes.
+ * Whether the message is JSON shows when it is read.
  * Owns:   *ret_envelope is yours: cel__envelope_fini() it. `body` must outlive it.
- * Errors: CEL_EDECODE (no JSON, not an object, nested too deep), CEL_EVERSION (an envelope that is not 2.0),
+ * Errors: CEL_EDECODE (an envelope that is no JSON), CEL_EVERSION (an envelope that is not 2.0),
  *         CEL_ENOMEM. */
 int cel__envelope_open(const void *body, size_t n, cel__envelope *ret_envelope, char *why, size_t why_bytes);
 void cel__envelope_fini(cel__envelope *envelope);
 
-/* The same in two steps. After the first, `message` may be NULL; and if `unescaped` is not, `room` bytes behind its NUL are
- * free to be used. On failure of the second, it is still yours.
- * Errors: of the first, also CEL_EFULL: it has to parse something, and `may_parse` is false. */
-int cel__envelope_peel(const void *body, size_t n, bool may_parse, size_t room, cel__envelope *ret_envelope,
-                       char *why, size_t why_bytes);
-int cel__envelope_parse(cel__envelope *envelope, char *why, size_t why_bytes);
+/* cel__json_pick() of the message; the envelope keeps the texts. */
+int cel__envelope_pick(cel__envelope *envelope, cel__picking picking, char *why, size_t why_bytes);
 
-/* After a failure, even of the first step: have `message` be what can be read of it without a parser, which are the members that are
- * strings. They may say whom to tell. NULL: there are none. `body` is as above. */
-void cel__envelope_salvage(cel__envelope *envelope, const void *body, size_t n);
+/* cel__json_salvage() of the message, or of the body if the envelope is empty and cannot be opened: it may say whom to tell of a failure. */
+bool cel__envelope_salvage(cel__envelope *envelope, const void *body, size_t n, cel__member *members,
+                           size_t members_n);
 
-/* Keep `text` in `unescaped`, from where it may be taken, so that it needs no body and no `outer` any more.
+/* Keep `text` in `unescaped`, from where it may be taken, so that it needs no body any more.
  * Errors: CEL_ENOMEM. */
 int cel__envelope_keep_text(cel__envelope *envelope);
 

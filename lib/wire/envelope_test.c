@@ -99,10 +99,28 @@ static const struct {
 
 enum { EXAMPLES_N = sizeof(examples) / sizeof(examples[0]) };
 
+/* Open it, and make values of the message. */
+static int open_body(const void *body, size_t n, cel__envelope *ret_envelope)
+{
+        cel__envelope envelope;
+
+        *why = '\0';
+        int r = cel__envelope_open(body, n, &envelope, why, sizeof(why));
+        if (r < 0)
+                return r;
+        envelope.values = json_object();
+        r = cel__envelope_pick(&envelope, (cel__picking){.prefix = "", .others = &envelope.values}, why,
+                               sizeof(why));
+        if (r < 0)
+                cel__envelope_fini(&envelope);
+        else
+                *ret_envelope = envelope;
+        return r;
+}
+
 static int open_text(const char *body, cel__envelope *envelope)
 {
-        *why = '\0';
-        return cel__envelope_open(body, strlen(body), envelope, why, sizeof(why));
+        return open_body(body, strlen(body), envelope);
 }
 
 static void refuse(const char *body, int code, const char *sentence)
@@ -135,10 +153,9 @@ TEST(the_text_of_every_known_message_comes_out_byte_for_byte)
 
                 CHECK_INT(open_text(examples[i].body, &envelope), 0);
                 CHECK_INT(envelope.version, 2);
-                CHECK(envelope.unescaped); /* the fast way */
                 CHECK_INT(envelope.text_bytes, strlen(examples[i].inner));
                 CHECK_STR(envelope.text, examples[i].inner);
-                CHECK(json_is_object(envelope.message));
+                CHECK(json_is_object(envelope.values));
                 cel__envelope_fini(&envelope);
         }
 }
@@ -184,6 +201,15 @@ TEST(a_body_without_the_two_keys_is_the_message_itself)
         }
 }
 
+TEST(the_names_of_an_envelope_may_have_escapes)
+{
+        cel__envelope envelope;
+
+        CHECK_INT(open_text("{\"oslo.version\": \"2.0\", \"oslo\\u002emessage\": \"{}\"}", &envelope), 0);
+        CHECK_STR(envelope.text, "{}");
+        cel__envelope_fini(&envelope);
+}
+
 TEST(only_version_2_0_is_supported)
 {
         static const struct {
@@ -227,23 +253,21 @@ TEST(what_cannot_be_decoded_is_refused_with_its_place)
         refuse("", CEL_EDECODE, "the body is empty");
         refuse("[1]", CEL_EDECODE, "the body is JSON, but not an object");
         refuse("{\"a\": 1,}", CEL_EDECODE,
-               "the body is not JSON: line 1, column 9: string or '}' expected near '}'");
+               "the body is not JSON: there is no name in double quotes, in line 1 at character 9");
         refuse("{}\n{}", CEL_EDECODE,
-               "the body is not JSON: line 2, column 1: end of file expected near '{'");
+               "the body is not JSON: something follows behind its end, in line 2 at character 1");
         refuse("{\"oslo.version\": \"2.0\", \"oslo.message\": {}}", CEL_EDECODE,
                "the envelope's oslo.message is not a string");
         refuse("{\"oslo.version\": \"2.0\", \"oslo.message\": \"[]\"}", CEL_EDECODE,
                "the message in the envelope is JSON, but not an object");
         refuse("{\"oslo.version\": \"2.0\", \"oslo.message\": \"{\"}", CEL_EDECODE,
-               "the message in the envelope is not JSON: line 1, column 1: string or '}' expected near end "
-               "of file");
+               "the message in the envelope is not JSON: it ends without its \"}\", in line 1 at character 2");
         refuse("{\"oslo.version\": \"2.0\", \"oslo.message\": \"\"}", CEL_EDECODE,
-               "the message in the envelope is not JSON: line 1, column 0: '[' or '{' expected near end of "
-               "file");
+               "the message in the envelope is not JSON: it ends where a value is missing, in line 1 at character 1");
         refuse("{\"oslo.version\": \"2.0\", \"oslo.message\": \"\\\"}", CEL_EDECODE,
-               "the body is not JSON: line 1, column 44: premature end of input near '\"\\\"}'");
+               "the body is not JSON: the text that begins here has no closing quote, in line 1 at character 41");
         refuse("\x1b[31m", CEL_EDECODE,
-               "the body is not JSON: line 1, column 1: '[' or '{' expected near '?'");
+               "the body is not JSON: \"?\" is in no quotes, and neither a number nor true, false or null, in line 1 at character 1");
 }
 
 TEST(nesting_without_end_is_refused)
@@ -284,7 +308,7 @@ static json_t *open_member(const char *body, const char *name, cel__envelope *en
         CHECK_INT(open_text(body, envelope), 0);
         CHECK_INT(envelope->version, 1);
         CHECK(envelope->text == body);
-        return json_object_get(envelope->message, name);
+        return json_object_get(envelope->values, name);
 }
 
 static void check_member(const char *body, const char *name, const char *expected)
@@ -321,7 +345,7 @@ TEST(the_text_of_such_a_message_is_passed_on_as_it_was_sent)
 
         CHECK_INT(open_text(body, &envelope), 0);
         CHECK_STR(envelope.text, "{\"a\": NaN, \"b\": \"\\ud800\"}");
-        CHECK_STR(json_string_value(json_object_get(envelope.message, "a")), "NaN");
+        CHECK_STR(json_string_value(json_object_get(envelope.values, "a")), "NaN");
         cel__envelope_fini(&envelope);
 }
 
@@ -435,12 +459,10 @@ TEST(what_was_wrapped_can_be_opened)
 
                 cel__buf_clear(&buf, 1 << 16);
                 CHECK_INT(cel__envelope_wrap(text, strlen(text), &buf), 0);
-                CHECK_INT(cel__envelope_open(cel__buf_head(&buf), cel__buf_used(&buf), &envelope, why,
-                                             sizeof(why)),
-                          0);
+                CHECK_INT(open_body(cel__buf_head(&buf), cel__buf_used(&buf), &envelope), 0);
                 CHECK_INT(envelope.text_bytes, strlen(text));
                 CHECK_STR(envelope.text, text);
-                CHECK(json_equal(envelope.message, json));
+                CHECK(json_equal(envelope.values, json));
                 cel__envelope_fini(&envelope);
                 json_decref(json);
                 free(text);

@@ -60,7 +60,7 @@ int cel__failure_encode(const cel_remote_error *error, cel__buf *out)
 
 /* --- Decoding --------------------------------------------------------------------------------- */
 
-/* A member that is an array or an object; what is something else counts as missing. */
+/* A member of this type; what is something else counts as missing. */
 static const json_t *of_type(const json_t *json, const char *name, json_type type)
 {
         const json_t *value = json_object_get(json, name);
@@ -71,25 +71,27 @@ static const json_t *of_type(const json_t *json, const char *name, json_type typ
 int cel__failure_decode(const char *text, size_t n, cel_remote_error *ret_error, json_t **ret_json, char *why,
                         size_t why_bytes)
 {
-        cel_remote_error error = {.class_name = "", .module = "", .message = ""};
-        const cel__string_member strings[] = {{"class", &error.class_name, true},
-                                              {"module", &error.module, false},
-                                              {"message", &error.message, false}};
-        json_t *json;
-        int r = cel__json_read_object(text, n, "the failure", &json, why, why_bytes);
+        cel_remote_error error = {0};
+        const char **strings[] = {&error.class_name, &error.module, &error.message};
+        cel__member members[] = {{CEL__MEMBER("class")}, {CEL__MEMBER("module")}, {CEL__MEMBER("message")}};
+        enum { MEMBERS_N = sizeof(members) / sizeof(members[0]) };
+        json_auto_t *json = NULL;
+        const cel__picking picking = {members, MEMBERS_N, .prefix = "", .others = &json};
+        int r = cel__json_pick(text, n, "the failure", &picking, why, why_bytes);
 
+        if (r >= 0)
+                r = cel__json_check_texts(members, MEMBERS_N, 1, "a failure", why, why_bytes);
         if (r < 0)
                 return r;
-        r = cel__get_strings(json, "a failure", strings, sizeof(strings) / sizeof(strings[0]), why,
-                             why_bytes);
-        if (r < 0) {
-                json_decref(json);
-                return r;
+        for (size_t i = 0; i < MEMBERS_N; i++) {
+                const json_t *string = of_type(json, members[i].name, JSON_STRING);
+
+                *strings[i] = string ? json_string_value(string) : "";
         }
         error.args = of_type(json, "args", JSON_ARRAY);
         error.kwargs = of_type(json, "kwargs", JSON_OBJECT);
         error.traceback = of_type(json, "tb", JSON_ARRAY);
         *ret_error = error;
-        *ret_json = json;
+        *ret_json = CEL_TAKE(json);
         return 0;
 }

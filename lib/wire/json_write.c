@@ -6,10 +6,10 @@
  * jansson writes other bytes: 0.1 becomes 0.10000000000000001. Requests, replies and failures are promised to be those of
  * oslo.messaging, byte for byte. jansson is also slower: 56,800 instructions for a notification of 604 bytes, and 20,800 here
  * (callgrind, jansson 2.14). */
+#include "base/plain.h"
 #include "base/utf8.h"
 #include "wire/bytes.h"
 #include "wire/json_text.h"
-#include "wire/plain.h"
 
 #include <locale.h>
 #include <math.h>

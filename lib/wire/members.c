@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/members.h"
 #include "wire/bytes.h"
-#include "wire/explain.h"
 
 #include <stdint.h>
 #include <stdio.h>
@@ -110,39 +109,4 @@ int cel__get_context(const json_t *message, json_t **ret_context)
 int cel__put_members_end(cel__buf *out)
 {
         return cel__buf_used(out) == 0 ? cel__buf_append(out, "{}", 2) : cel__buf_append(out, "}", 1);
-}
-
-int cel__get_strings(const json_t *object, const char *what, const cel__string_member *members, size_t n,
-                     char *why, size_t why_bytes)
-{
-        for (size_t i = 0; i < n; i++) {
-                const json_t *value = json_object_get(object, members[i].name);
-                bool absent = !value || json_is_null(value);
-
-                if (absent ? members[i].required : !json_is_string(value)) {
-                        cel__explain(why, why_bytes, "not %s: its %s is %s", what, members[i].name,
-                                     absent ? "missing" : "not a string");
-                        return CEL_EDECODE;
-                }
-                if (!absent)
-                        *members[i].value = json_string_value(value);
-        }
-        return 0;
-}
-
-bool cel__keep_strings(const cel__envelope *envelope, size_t room, const cel__json_wanted *wanted,
-                       size_t wanted_n, const char **const kept[])
-{
-        char *to = envelope->unescaped + envelope->text_bytes + 1, *end = to + room;
-
-        for (size_t i = 0; i < wanted_n; i++) {
-                if (!wanted[i].text)
-                        continue;
-                if (wanted[i].n >= (size_t)(end - to))
-                        return false;
-                *kept[i] = to;
-                to = (char *)cel__put_bytes((uint8_t *)to, wanted[i].text, wanted[i].n);
-                *to++ = '\0';
-        }
-        return true;
 }

@@ -5,7 +5,6 @@
 #define CEL_WIRE_MEMBERS_H
 
 #include "wire/envelope.h"
-#include "wire/json_simple.h"
 
 /* Most requests and replies take no more than that: their buffer need not grow. */
 enum { CEL__USUAL_BYTES = 1000 };
@@ -30,24 +29,5 @@ int cel__get_context(const json_t *message, json_t **ret_context);
 
 /* The object is complete. */
 int cel__put_members_end(cel__buf *out);
-
-typedef struct cel__string_member {
-        const char *name;
-        const char **value; /* unchanged if the member is missing or null */
-        bool required;
-} cel__string_member;
-
-/* Read some members that are strings, or missing, or null. On failure, `why` says that the object is not `what`.
- * Errors: CEL_EDECODE. */
-int cel__get_strings(const json_t *object, const char *what, const cel__string_member *members, size_t n,
-                     char *why, size_t why_bytes);
-
-/* Copy the strings of `wanted` that were found in the envelope's text behind that text, for as long as the envelope lives: *kept[i] is that of
- * wanted[i], unchanged if there is none. The envelope was peeled with that much `room`. False: it is not enough. */
-bool cel__keep_strings(const cel__envelope *envelope, size_t room, const cel__json_wanted *wanted,
-                       size_t wanted_n, const char **const kept[]);
-
-/* Enough for the strings of all requests and replies that are not odd. */
-enum { CEL__KEPT_BYTES_MAX = 256 };
 
 #endif

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/notification.h"
-#include "wire/json_simple.h"
 #include "wire/members.h"
 
-#include <stddef.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -19,84 +16,39 @@ int cel__priority_find(const char *name)
         return -1;
 }
 
-/* --- Reading ---------------------------------------------------------------------------------- */
-
-#define STRING(name, member)                                               \
-        {                                                                  \
-                name, sizeof(name) - 1, offsetof(cel_notification, member) \
-        }
-
-static const struct {
-        const char *name;
-        size_t name_n, offset;
-} strings[] = {
-        STRING("publisher_id", publisher_id),
-        STRING("event_type", event_type),
-        STRING("priority", priority),
-        STRING("message_id", message_id),
-        STRING("timestamp", timestamp),
-        STRING("_unique_id", unique_id),
-        STRING("_context_request_id", request_id),
-};
-
-#undef STRING
-
-enum {
-        STRINGS_N = sizeof(strings) / sizeof(strings[0]),
-        STRICT_N = 5, /* these must not be anything else */
-};
-
-static const char **string_at(cel_notification *notification, size_t i)
+int cel__notification_read(cel__envelope *envelope, const cel_message *raw, bool with_values,
+                           cel_notification *ret_notification, char *why, size_t why_bytes)
 {
-        return (const char **)(void *)((char *)notification + strings[i].offset);
-}
-
-int cel__notification_from_envelope(const cel__envelope *envelope, const cel_message *raw,
-                                    cel_notification *ret_notification, char *why, size_t why_bytes)
-{
-        cel_notification notification = {
-                .payload = json_object_get(envelope->message, "payload"),
-                .message = envelope->message,
-                .text = envelope->text,
-                .text_bytes = envelope->text_bytes,
-                .raw = raw,
+        cel_notification n = {.text = envelope->text, .text_bytes = envelope->text_bytes, .raw = raw};
+        cel__member members[] = {
+                {CEL__MEMBER("publisher_id"), .text = &n.publisher_id},
+                {CEL__MEMBER("event_type"), .text = &n.event_type},
+                {CEL__MEMBER("priority"), .text = &n.priority},
+                {CEL__MEMBER("message_id"), .text = &n.message_id},
+                {CEL__MEMBER("timestamp"), .text = &n.timestamp},
+                {CEL__MEMBER("_unique_id"), .text = &n.unique_id},
+                {CEL__MEMBER("_context_request_id"), .text = &n.request_id},
         };
+        enum {
+                MEMBERS_N = sizeof(members) / sizeof(members[0]),
+                STRICT_N = 5, /* these must not be anything else */
+        };
+        const cel__picking picking = {members, MEMBERS_N, .prefix = with_values ? "" : NULL,
+                                      .others = &envelope->values};
 
-        for (size_t i = 0; i < STRINGS_N; i++) {
-                const json_t *value = json_object_get(envelope->message, strings[i].name);
-                const char *text = json_string_value(value);
-
-                if (!text && value && !json_is_null(value) && i < STRICT_N) {
-                        snprintf(why, why_bytes, "not a notification: its %s is not a string",
-                                 strings[i].name);
-                        return CEL_EDECODE;
-                }
-                *string_at(&notification, i) = text ? text : "";
-        }
-        *ret_notification = notification;
+        for (size_t i = 0; i < MEMBERS_N; i++)
+                *members[i].text = "";
+        if (with_values && !(envelope->values = json_object()))
+                return CEL_ENOMEM;
+        int r = cel__envelope_pick(envelope, picking, why, why_bytes);
+        if (r >= 0)
+                r = cel__json_check_texts(members, STRICT_N, 0, "a notification", why, why_bytes);
+        if (r < 0)
+                return r;
+        n.message = envelope->values;
+        n.payload = json_object_get(n.message, "payload");
+        *ret_notification = n;
         return 0;
-}
-
-bool cel__notification_skim(const cel__envelope *envelope, const cel_message *raw,
-                            cel_notification *ret_notification)
-{
-        cel__json_wanted wanted[STRINGS_N];
-        const char **kept[STRINGS_N];
-        cel_notification notification = {
-                .text = envelope->text, .text_bytes = envelope->text_bytes, .raw = raw};
-
-        if (!envelope->unescaped)
-                return false;
-        for (size_t i = 0; i < STRINGS_N; i++) {
-                wanted[i] = (cel__json_wanted){.name = strings[i].name, .name_n = strings[i].name_n};
-                kept[i] = string_at(&notification, i);
-                *kept[i] = "";
-        }
-        if (!cel__json_skim(envelope->text, envelope->text_bytes, wanted, STRINGS_N) ||
-            !cel__keep_strings(envelope, CEL__SKIMMED_BYTES_MAX, wanted, STRINGS_N, kept))
-                return false;
-        *ret_notification = notification;
-        return true;
 }
 
 static int put_told(const cel__notification *n, cel__buf *out)

@@ -16,18 +16,12 @@ extern const char *const cel__priorities[CEL__PRIORITIES_N + 1];
 /* The number of a priority, whatever its case; -1: there is none of this name. */
 int cel__priority_find(const char *name);
 
-/* Fill in a notification; on failure, `why` is a sentence. A string that is missing or null is "": a Notifier
- * without a publisher_id sends null.
+/* Fill in a notification, without `message` and `payload` unless `with_values`; on failure, `why` is a sentence. A string that is missing or
+ * null is "": a Notifier without a publisher_id sends null.
  * Owns:   everything in *ret_notification is borrowed, from `envelope` and `raw`.
- * Errors: CEL_EDECODE (one of the strings is something else). */
-int cel__notification_from_envelope(const cel__envelope *envelope, const cel_message *raw,
-                                    cel_notification *ret_notification, char *why, size_t why_bytes);
-
-/* The same of one that was peeled with that much room, without parsing it. False: it is not as simple as that, or no
- * notification. */
-enum { CEL__SKIMMED_BYTES_MAX = 512 };
-bool cel__notification_skim(const cel__envelope *envelope, const cel_message *raw,
-                            cel_notification *ret_notification);
+ * Errors: as cel__json_pick(); CEL_EDECODE also if one of the strings is something else. */
+int cel__notification_read(cel__envelope *envelope, const cel_message *raw, bool with_values,
+                           cel_notification *ret_notification, char *why, size_t why_bytes);
 
 /* A notification as a notifier sends it. */
 typedef struct cel__notification {

@@ -26,7 +26,7 @@ static int read_text(const char *body, cel__envelope *envelope, cel_notification
 {
         *why = '\0';
         CHECK_INT(cel__envelope_open(body, strlen(body), envelope, why, sizeof(why)), 0);
-        return cel__notification_from_envelope(envelope, NULL, notification, why, sizeof(why));
+        return cel__notification_read(envelope, NULL, true, notification, why, sizeof(why));
 }
 
 TEST(both_versions_of_a_notification_say_the_same)
@@ -40,7 +40,7 @@ TEST(both_versions_of_a_notification_say_the_same)
 
                 CHECK_INT(cel__envelope_open(bodies[i], strlen(bodies[i]), &envelope, why, sizeof(why)), 0);
                 CHECK_INT(envelope.version, i + 1);
-                CHECK_INT(cel__notification_from_envelope(&envelope, &raw, &n, why, sizeof(why)), 0);
+                CHECK_INT(cel__notification_read(&envelope, &raw, true, &n, why, sizeof(why)), 0);
                 CHECK_STR(n.publisher_id, "compute.host1");
                 CHECK_STR(n.event_type, "compute.instance.create.start");
                 CHECK_STR(n.priority, "INFO");

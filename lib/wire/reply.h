@@ -20,17 +20,12 @@ typedef struct cel__reply {
  * Errors: as cel__json_write(). */
 int cel__reply_encode(const cel__reply *reply, cel__buf *out);
 
-/* Read what came in an envelope; on failure, `why` is a sentence, and *ret_msg_id is whom it was for, or NULL.
- * Owns:   everything is borrowed from the envelope.
- * Errors: CEL_EDECODE. */
-int cel__reply_decode(const cel__envelope *envelope, cel__reply *ret_reply, const char **ret_msg_id,
-                      char *why, size_t why_bytes);
-
-/* Open the envelope in the `n` bytes of `body`, as cel__envelope_open(), and read the reply in it.
- * Owns:   *ret_envelope is yours, even if this fails; *ret_result too, the reply's result, which is nobody else's. The rest is borrowed from the
- *         envelope. `ret_msg_id` is as above.
- * Errors: as cel__envelope_open(), cel__reply_decode(). */
+/* Open the envelope in the `n` bytes of `body`, as cel__envelope_open(), and read the reply in it. After a failure, *ret_reply has only the
+ * `msg_id`: whom the reply was for; "" if it is a message that does not say so, NULL if it does not even look like a message.
+ * Owns:   *ret_envelope is yours, even if this fails; on success *ret_result too, the reply's result, which is nobody else's. The rest is
+ *         borrowed from the envelope.
+ * Errors: as cel__envelope_open(); CEL_EDECODE also if it is no reply. */
 int cel__reply_open(const void *body, size_t n, cel__envelope *ret_envelope, cel__reply *ret_reply,
-                    json_t **ret_result, const char **ret_msg_id, char *why, size_t why_bytes);
+                    json_t **ret_result, char *why, size_t why_bytes);
 
 #endif

@@ -77,14 +77,12 @@ typedef struct decoded {
         cel__envelope envelope;
         cel__reply reply;
         json_t *result;
-        const char *msg_id;
 } decoded;
 
 static int decode(const char *body, decoded *d)
 {
         *d = (decoded){0};
-        return cel__reply_open(body, strlen(body), &d->envelope, &d->reply, &d->result, &d->msg_id, why,
-                               sizeof(why));
+        return cel__reply_open(body, strlen(body), &d->envelope, &d->reply, &d->result, why, sizeof(why));
 }
 
 static void forget(decoded *d)
@@ -99,7 +97,6 @@ TEST(a_reply_is_a_result_a_failure_or_a_sign_of_life)
 
         CHECK_INT(decode(success_body, &d), 0);
         CHECK_STR(d.reply.msg_id, MSG_ID);
-        CHECK_STR(d.msg_id, MSG_ID);
         CHECK_STR(d.reply.unique_id, UNIQUE);
         CHECK_INT(json_integer_value(json_object_get(d.result, "ival")), 12);
         CHECK(d.reply.ending && !d.reply.failure);
@@ -133,18 +130,20 @@ TEST(what_is_no_reply_is_refused_and_still_tells_whom_it_was_for)
 
         CHECK_INT(decode("{\"result\": 1}", &d), CEL_EDECODE);
         CHECK_STR(why, "not a reply: its _msg_id is missing");
-        CHECK(!d.msg_id);
+        CHECK_STR(d.reply.msg_id, "");
         forget(&d);
         CHECK_INT(decode("{\"_msg_id\": \"x\", \"failure\": {\"class\": \"E\"}}", &d), CEL_EDECODE);
         CHECK_STR(why, "not a reply: its failure is neither null nor a string");
-        CHECK_STR(d.msg_id, "x");
+        CHECK_STR(d.reply.msg_id, "x");
+        forget(&d);
+        CHECK_INT(decode("hello", &d), CEL_EDECODE);
+        CHECK(!d.reply.msg_id);
         forget(&d);
         CHECK_INT(decode("{\"result\": [1,], \"_msg_id\": \"x\"}", &d), CEL_EDECODE);
-        CHECK_STR(d.msg_id, "x");
+        CHECK_STR(d.reply.msg_id, "x");
         forget(&d);
 }
 
-/* Most are read in the quick way, others with all that JSON knows. */
 TEST(whatever_is_in_it_a_reply_is_read)
 {
         static const char *const members[] = {

@@ -2,7 +2,6 @@
 #include "wire/request.h"
 #include "wire/bytes.h"
 #include "wire/explain.h"
-#include "wire/json_simple.h"
 #include "wire/members.h"
 
 #include <limits.h>
@@ -95,9 +94,11 @@ json_t *cel__request_no_context(void)
 /* --- Decoding --------------------------------------------------------------------------------- */
 
 /* Rounded as by Python's int(); 0 for what is no number, or none that makes sense. */
-static int seconds_of(const json_t *timeout)
+static int seconds_of(const cel__json *timeout)
 {
-        double s = json_number_value(timeout);
+        double s = timeout->kind == CEL__JSON_INTEGER || timeout->kind == CEL__JSON_REAL
+                           ? cel__json_real(timeout)
+                           : 0;
 
         return s >= 1 && s <= INT_MAX ? (int)s : 0;
 }
@@ -108,116 +109,62 @@ static void check_caller(cel__request *q)
                 q->msg_id = q->reply_queue = NULL;
 }
 
-static int check_args(const json_t *message, cel__request *q, char *why, size_t why_bytes)
+static int read_request(cel__envelope *envelope, cel__request *q, json_t **ret_context, char *why,
+                        size_t why_bytes)
 {
-        q->args = json_object_get(message, "args");
+        enum { VERSION = 5, ARGS, TIMEOUT, MEMBERS_N };
+        cel__member members[MEMBERS_N] = {
+                {CEL__MEMBER("method"), .text = &q->method},
+                {CEL__MEMBER("namespace"), .text = &q->name_space},
+                {CEL__MEMBER("_msg_id"), .text = &q->msg_id},
+                {CEL__MEMBER("_reply_q"), .text = &q->reply_queue},
+                {CEL__MEMBER("_unique_id"), .text = &q->unique_id},
+                [VERSION] = {CEL__MEMBER("version"), .text = &q->version},
+                [ARGS] = {CEL__MEMBER("args"), .value = &envelope->values},
+                [TIMEOUT] = {CEL__MEMBER("_timeout")},
+        };
+        json_auto_t *context = NULL;
+        const cel__picking picking = {members, MEMBERS_N, .prefix = CEL__CONTEXT_PREFIX, .others = &context};
+        int r = cel__envelope_pick(envelope, picking, why, why_bytes);
+
+        if (r >= 0)
+                r = cel__json_check_texts(members, ARGS, 1, "a request", why, why_bytes);
+        if (r < 0)
+                return r;
+        q->args = envelope->values;
         if (q->args && !json_is_object(q->args)) {
                 cel__explain(why, why_bytes, "not a request: its args are not an object");
                 return CEL_EDECODE;
         }
-        return 0;
-}
-
-/* All but its strings. */
-static int decode_rest(const json_t *message, cel__request *q, json_t **ret_context, char *why,
-                       size_t why_bytes)
-{
-        int r = check_args(message, q, why, why_bytes);
-
-        if (r < 0)
-                return r;
+        if (!members[VERSION].found.kind) /* null is no version, and none is "1.0" */
+                q->version = "1.0";
         check_caller(q);
-        q->monitor_s = q->msg_id ? seconds_of(json_object_get(message, "_timeout")) : 0;
-        r = cel__get_context(message, ret_context);
-        if (r < 0)
-                return r;
-        if (!*ret_context)
-                *ret_context = cel__request_no_context();
-        q->context = *ret_context;
+        q->monitor_s = q->msg_id ? seconds_of(&members[TIMEOUT].found) : 0;
+        q->context = *ret_context = context ? CEL_TAKE(context) : cel__request_no_context();
         return q->context ? 0 : CEL_ENOMEM;
-}
-
-int cel__request_decode(const cel__envelope *envelope, cel__request *ret_request, json_t **ret_context,
-                        char *why, size_t why_bytes)
-{
-        const json_t *message = envelope->message;
-        cel__request q = {.version = "1.0", .unique_id = ""};
-        const cel__string_member strings[] = {
-                {"method", &q.method, true},         {"namespace", &q.name_space, false},
-                {"_msg_id", &q.msg_id, false},       {"_reply_q", &q.reply_queue, false},
-                {"_unique_id", &q.unique_id, false},
-        };
-        int r = cel__get_strings(message, "a request", strings, sizeof(strings) / sizeof(strings[0]), why,
-                                 why_bytes);
-
-        if (r >= 0 && json_object_get(message, "version")) { /* null is no version, and none is "1.0" */
-                const cel__string_member version = {"version", &q.version, false};
-
-                q.version = NULL;
-                r = cel__get_strings(message, "a request", &version, 1, why, why_bytes);
-        }
-        if (r >= 0)
-                r = decode_rest(message, &q, ret_context, why, why_bytes);
-        if (r >= 0)
-                *ret_request = q;
-        return r;
-}
-
-/* Each string that is made a value of takes three allocations. So those of a usual request are only found, and copied behind the text that they
- * are in. False: it is to be parsed as a whole. */
-static bool find_strings(cel__envelope *envelope, cel__request *q)
-{
-        cel__json_wanted wanted[] = {
-                {.name = "method", .name_n = 6},   {.name = "namespace", .name_n = 9},
-                {.name = "version", .name_n = 7},  {.name = "_msg_id", .name_n = 7},
-                {.name = "_reply_q", .name_n = 8}, {.name = "_unique_id", .name_n = 10},
-        };
-        const char **const kept[] = {&q->method, &q->name_space,  &q->version,
-                                     &q->msg_id, &q->reply_queue, &q->unique_id};
-        enum { VERSION = 2, WANTED_N = sizeof(wanted) / sizeof(wanted[0]) };
-
-        if (!envelope->unescaped || envelope->message)
-                return false;
-        json_t *message = cel__json_read_around(envelope->text, envelope->text_bytes, wanted, WANTED_N);
-        if (!message || !wanted[0].text || wanted[VERSION].is_null ||
-            !cel__keep_strings(envelope, CEL__KEPT_BYTES_MAX, wanted, WANTED_N, kept)) {
-                json_decref(message);
-                return false;
-        }
-        envelope->message = message;
-        return true;
 }
 
 void cel__request_salvage(const void *body, size_t n, cel__envelope *envelope, cel__request *ret_request)
 {
-        cel__envelope_salvage(envelope, body, n);
-        cel__request q = {.method = json_string_value(json_object_get(envelope->message, "method")),
-                          .msg_id = json_string_value(json_object_get(envelope->message, "_msg_id")),
-                          .reply_queue = json_string_value(json_object_get(envelope->message, "_reply_q")),
-                          .unique_id = ""};
+        cel__member members[] = {{CEL__MEMBER("method"), .text = &ret_request->method},
+                                 {CEL__MEMBER("_msg_id"), .text = &ret_request->msg_id},
+                                 {CEL__MEMBER("_reply_q"), .text = &ret_request->reply_queue}};
 
-        check_caller(&q);
-        *ret_request = q;
+        *ret_request = (cel__request){.unique_id = ""};
+        cel__envelope_salvage(envelope, body, n, members, sizeof(members) / sizeof(members[0]));
+        check_caller(ret_request);
 }
 
 int cel__request_open(const void *body, size_t n, cel__envelope *ret_envelope, cel__request *ret_request,
                       json_t **ret_context, char *why, size_t why_bytes)
 {
-        cel__request q = {.version = "1.0", .unique_id = ""};
-        cel__envelope *envelope = ret_envelope;
+        *ret_envelope = (cel__envelope){0};
+        *ret_request = (cel__request){.unique_id = ""};
+        int r = cel__envelope_open(body, n, ret_envelope, why, why_bytes);
 
-        *envelope = (cel__envelope){0};
-        int r = cel__envelope_peel(body, n, true, CEL__KEPT_BYTES_MAX, envelope, why, why_bytes);
-        if (r >= 0 && find_strings(envelope, &q)) {
-                r = decode_rest(envelope->message, &q, ret_context, why, why_bytes);
-        } else {
-                if (r >= 0)
-                        r = cel__envelope_parse(envelope, why, why_bytes);
-                if (r >= 0)
-                        r = cel__request_decode(envelope, &q, ret_context, why, why_bytes);
-        }
+        if (r >= 0)
+                r = read_request(ret_envelope, ret_request, ret_context, why, why_bytes);
         if (r < 0)
-                cel__request_salvage(body, n, envelope, &q);
-        *ret_request = q;
+                cel__request_salvage(body, n, ret_envelope, ret_request);
         return r;
 }

@@ -24,21 +24,14 @@ typedef struct cel__request {
  * Errors: as cel__json_write(), and CEL_EINVAL for args or a context that are no objects. */
 int cel__request_encode(const cel__request *request, cel__buf *out);
 
-/* Read what came in an envelope; on failure, `why` is a sentence.
- * Owns:   *ret_context is yours; everything else in *ret_request is borrowed from the envelope.
- * Errors: CEL_EDECODE, CEL_ENOMEM. */
-int cel__request_decode(const cel__envelope *envelope, cel__request *ret_request, json_t **ret_context,
-                        char *why, size_t why_bytes);
-
-/* Find the method and whom to reply to without a parser, in a body that cannot be parsed or would take too much memory. `envelope` is empty, or
+/* Find the method and whom to reply to in a body that cannot be read or would take too much memory. `envelope` is empty, or
  * what a failure has left; it is yours as before, and *ret_request borrows from it. */
 void cel__request_salvage(const void *body, size_t n, cel__envelope *envelope, cel__request *ret_request);
 
-/* Open the envelope in the `n` bytes of `body`, as cel__envelope_open(), and read the request in it. Most of its strings are not in
- * ret_envelope->message then.
- * Owns:   *ret_envelope is yours, even if this fails; *ret_context too. Everything else in *ret_request is borrowed from the envelope. After a
+/* Open the envelope in the `n` bytes of `body`, as cel__envelope_open(), and read the request in it.
+ * Owns:   *ret_envelope is yours, even if this fails; *ret_context on success. Everything else in *ret_request is borrowed from the envelope. After a
  *         failure, that is the method and whom to reply to, if these can be read.
- * Errors: as cel__envelope_open(), cel__request_decode(). */
+ * Errors: as cel__envelope_open(); CEL_EDECODE also if it is no request. */
 int cel__request_open(const void *body, size_t n, cel__envelope *ret_envelope, cel__request *ret_request,
                       json_t **ret_context, char *why, size_t why_bytes);
 

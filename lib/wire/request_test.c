@@ -126,7 +126,7 @@ static void check_same_text(const char *a, const char *b)
                 CHECK_STR(a, b);
 }
 
-/* Opened at once it is the same request, or refused with the same sentence. */
+/* In an envelope it is the same request, or refused with the same sentence. */
 static void check_opened(const char *body, size_t n, int result, const decoded *expected)
 {
         const cel__request *e = &expected->request;
@@ -158,10 +158,8 @@ static int decode(const char *body, decoded *d)
         cel__buf wrapped;
 
         *d = (decoded){0};
-        int r = cel__envelope_open(body, strlen(body), &d->envelope, why, sizeof(why));
-        CHECK_INT(r, 0);
-        r = cel__request_decode(&d->envelope, &d->request, &d->context, why, sizeof(why));
-        check_opened(body, strlen(body), r, d);
+        int r = cel__request_open(body, strlen(body), &d->envelope, &d->request, &d->context, why,
+                                  sizeof(why));
         cel__buf_init(&wrapped, 1 << 20);
         CHECK_INT(cel__envelope_wrap(d->envelope.text, d->envelope.text_bytes, &wrapped), 0);
         check_opened((const char *)cel__buf_head(&wrapped), cel__buf_used(&wrapped), r, d);
@@ -202,7 +200,6 @@ TEST(a_cast_without_version_is_one_of_version_1_0_and_asks_for_no_reply)
         forget(&d);
 }
 
-/* Not all of them are read in the quick way. */
 TEST(whatever_its_strings_are_a_request_is_read)
 {
         static const char *const members[] = {"\"namespace\": null",
@@ -221,7 +218,7 @@ TEST(whatever_its_strings_are_a_request_is_read)
                 CHECK_STR(d.request.method, "m");
                 forget(&d);
         }
-        for (int n = 200; n < 300; n++) { /* there is room for so much */
+        for (int n = 200; n < 300; n++) {
                 snprintf(body, sizeof(body), "{\"method\": \"%0*d\", \"_unique_id\": \"u\"}", n, 1);
                 CHECK_INT(decode(body, &d), 0);
                 CHECK_INT(strlen(d.request.method), n);

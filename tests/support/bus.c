@@ -213,7 +213,10 @@ void bus_get(const bus_published *p, const char *key, char *text, size_t text_by
         char why[256];
 
         CHECK_INT(cel__envelope_open(p->body, strlen(p->body), &envelope, why, sizeof(why)), 0);
-        const char *value = json_string_value(json_object_get(envelope.message, key));
+        CHECK_INT(
+                cel__json_read(envelope.text, envelope.text_bytes, "it", &envelope.values, why, sizeof(why)),
+                0);
+        const char *value = json_string_value(json_object_get(envelope.values, key));
         snprintf(text, text_bytes, "%s", value ? value : "");
         cel__envelope_fini(&envelope);
 }

@@ -1,25 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/text/numbers.h"
+#include "bridge/text/slices.h"
 #include "test.h"
 
-#include <celadon/notification.h>
+#include <celadon/error.h>
 #include <string.h>
 
-/* What is written of `text`, parsed as a message is. */
+/* What is written of `text`: as it is, and with its outermost level opened. */
 static void check_written(const char *text, const char *expected)
 {
-        cel_message message = {.body = text, .body_bytes = strlen(text)};
-        cel_auto(cel_decoded_notification) *decoded = NULL;
-        bridge_text out = {.bytes_max = 10000};
-        char why[200];
+        json_auto_t *whole = bridge_slice(text, strlen(text)), *opened = NULL;
 
-        CHECK_INT(cel_notification_decode(&message, true, why, sizeof(why), &decoded), 0);
-        const json_t *json = cel_decoded_notification_get(decoded)->message;
+        CHECK_INT(bridge_slice_open(whole, &opened), 0);
+        for (int i = 0; i < 2; i++) {
+                bridge_text out = {.bytes_max = 10000};
 
-        CHECK(json);
-        CHECK_INT(bridge_numbers_write(json, &(bridge_parsed){json, text, strlen(text), NULL}, 1, &out), 0);
-        CHECK_STR(out.bytes, expected);
-        bridge_text_fini(&out);
+                bridge_put_slices(&out, i == 0 ? whole : opened);
+                CHECK_INT(out.error, 0);
+                CHECK_STR(out.bytes, expected);
+                bridge_text_fini(&out);
+        }
 }
 
 TEST(numbers_keep_all_their_digits)
@@ -45,22 +44,35 @@ TEST(of_two_members_with_one_name_the_last_counts)
         check_written("{\"a\":18446744073709551616,\"a\":\"x\"}", "{\"a\":\"x\"}");
         check_written("{\"a\":{\"b\":18446744073709551616},\"a\":{\"b\":18446744073709551617}}",
                       "{\"a\":{\"b\":18446744073709551617}}");
+        check_written("[{\"a\":1,\"b\":{\"a\":2,\"\":0,\"a\":3},\"\\u0061\":4.0},{\"a\":5}]",
+                      "[{\"a\":4.0,\"b\":{\"a\":3,\"\":0}},{\"a\":5}]");
 }
 
-TEST(a_text_that_was_not_parsed_ends_the_search_and_nothing_else)
+TEST(strings_have_only_the_escapes_that_they_need)
+{
+        check_written("{\"\\u00f6\\/\":\"\\u000a\\u0000\\ud800\",\"n\":-0}",
+                      "{\"\xc3\xb6/\":\"\\n\\u0000\xef\xbf\xbd\",\"n\":0}");
+}
+
+TEST(a_text_that_is_no_json_or_too_deep_is_an_error)
 {
         static const char *const bad[] = {"",        "[",     "[}",  "{:}", "{\"", "{\"a\"",
-                                          "{\"a\":", "[1,,]", "[[[", "\"",  "[\""};
-        json_t *json = json_loads("[[[1]], {\"a\": 1}]", 0, NULL);
+                                          "{\"a\":", "[1,,]", "[[[", "\"",  "[\"", "[[[[]]]]"};
 
         for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
                 bridge_text out = {.bytes_max = 100};
 
-                CHECK_INT(bridge_numbers_write(json, &(bridge_parsed){json, bad[i], strlen(bad[i]), NULL}, 1,
-                                               &out),
-                          0);
-                CHECK_STR(out.bytes, "[[[1]],{\"a\":1}]");
+                bridge_put_compact(&out, bad[i], strlen(bad[i]), 3);
+                CHECK_INT(out.error, CEL_EDECODE);
                 bridge_text_fini(&out);
         }
-        json_decref(json);
+}
+
+TEST(only_arrays_and_objects_are_opened)
+{
+        json_auto_t *number = bridge_slice("1.0", 3), *string = json_string("a text as long as slices");
+        json_t *opened;
+
+        CHECK_INT(bridge_slice_open(number, &opened), CEL_EINVAL);
+        CHECK_INT(bridge_slice_open(string, &opened), CEL_EINVAL);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/plain.h"
 #include "test.h"
-#include "wire/plain.h"
 
 enum { TEXT_BYTES_MAX = 40 }; /* some chunks, a word and some bytes */
 

@@ -1,0 +1,533 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Design notes. Each message passes here, so what JSON mostly consists of is tried first, and what the flags allow only where that has
+ * failed. Whatever jansson could not hold is refused here already: who makes values of the items, or slices, meets no other error than
+ * a lack of memory. */
+#include "base/json.h"
+#include "base/assert.h"
+#include "base/plain.h"
+#include "base/utf8.h"
+
+#include <celadon/error.h>
+#include <locale.h>
+#include <math.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+enum {
+        WORD_SHOWN_BYTES = 40,
+        INTEGER_DIGITS_MAX = 19,
+        FINITE_BYTES_MAX = 308, /* without an exponent, so many digits fit into a double */
+        REPLACEMENT = 0xfffd,
+};
+
+/* Say what is wrong at `place`. Only the first of several errors counts. Returns false. */
+CEL_PRINTF(3, 4) static bool refuse_text(cel__json_reader *r, const char *place, const char *format, ...)
+{
+        size_t line = 1, character = 1;
+        va_list arguments;
+
+        if (r->error < 0)
+                return false;
+        for (const char *c = r->text; c < place; c++) {
+                line += *c == '\n';
+                character = *c == '\n' ? 1 : character + (((unsigned char)*c & 0xc0) != 0x80);
+        }
+        va_start(arguments, format);
+        size_t n = (size_t)vsnprintf(r->why, sizeof(r->why), format, arguments);
+        va_end(arguments);
+        snprintf(r->why + n, sizeof(r->why) - n, ", in line %zu at character %zu", line, character);
+        r->error = CEL_EDECODE;
+        return false;
+}
+
+/* --- Spaces and quotes ------------------------------------------------------------------------ */
+
+static bool is_space(char c)
+{
+        return (unsigned char)c <= ' ' && (c == ' ' || c == '\n' || c == '\t' || c == '\r');
+}
+
+static bool is_digit(char c)
+{
+        return c >= '0' && c <= '9';
+}
+
+/* How long the one of `signs` is that stands at `at`; 0: none does. */
+static size_t sign_bytes(const char *at, const char *end, const char *const *signs)
+{
+        for (; *signs; signs++)
+                if ((size_t)(end - at) >= strlen(*signs) && memcmp(at, *signs, strlen(*signs)) == 0)
+                        return strlen(*signs);
+        return 0;
+}
+
+/* What word processors and web pages put in the place of a space. */
+static const char *const typed_spaces[] = {"\v",     "\f",     "\u00a0", "\u2007", "\u2009",
+                                           "\u200b", "\u202f", "\u3000", "\ufeff", NULL};
+
+/* A string ends at the next quote of the row that it began with. JSON has the first row only. */
+static const char *const quotes[][6] = {{"\""}, {"'"}, {"“", "”", "„", "«", "»"}, {"‘", "’", "‚"}};
+
+/* The row of the quote at `at`; NULL: there is no quote. */
+static const char *const *quote_at(const cel__json_reader *r, const char *at)
+{
+        size_t rows = r->flags & CEL__JSON_TYPED ? sizeof(quotes) / sizeof(quotes[0]) : 1;
+
+        for (size_t i = 0; i < rows; i++)
+                if (sign_bytes(at, r->end, quotes[i]) > 0)
+                        return quotes[i];
+        return NULL;
+}
+
+const char *cel__json_skip_space(const char *at, const char *end)
+{
+        while (at < end && is_space(*at))
+                at++;
+        return at;
+}
+
+__attribute__((noinline)) static char peek_behind_spaces(cel__json_reader *r)
+{
+        size_t n;
+
+        r->at = cel__json_skip_space(r->at, r->end);
+        while (r->flags & CEL__JSON_TYPED && (n = sign_bytes(r->at, r->end, typed_spaces)) > 0)
+                r->at = cel__json_skip_space(r->at + n, r->end);
+        if (r->at == r->end)
+                return 0;
+        return *r->at;
+}
+
+/* Step over spaces, and return the byte behind them; 0 at the end. Programs write no space before a comma, a colon or a bracket. */
+static inline char peek_sign(cel__json_reader *r)
+{
+        if (r->at < r->end && (signed char)*r->at > ' ')
+                return *r->at;
+        return peek_behind_spaces(r);
+}
+
+/* Behind a comma or a colon, they write one space or none. */
+static inline char peek(cel__json_reader *r)
+{
+        r->at += r->at < r->end && *r->at == ' ';
+        return peek_sign(r);
+}
+
+/* --- Strings ---------------------------------------------------------------------------------- */
+
+/* The number that so many hexadecimal digits at `at` are; -1: they are none. */
+static int read_hex(const char *at, const char *end, int digits)
+{
+        int number = 0;
+
+        if (end - at < digits)
+                return -1;
+        for (; digits > 0; digits--, at++) {
+                int letter = (*at | 0x20) - 'a';
+
+                if (!is_digit(*at) && (letter < 0 || letter > 5))
+                        return -1;
+                number = number * 16 + (is_digit(*at) ? *at - '0' : letter + 10);
+        }
+        return number;
+}
+
+/* Read the escape at the backslash. Returns its length; 0: it is none, by these flags. */
+static size_t read_escape(const char *at, const char *end, unsigned flags, uint32_t *ret_character)
+{
+        static const char letters[] = "\"\\/bfnrt'", meant[] = "\"\\/\b\f\n\r\t'";
+        bool is_typed = flags & CEL__JSON_TYPED;
+
+        if (end - at < 2)
+                return 0;
+        const char *letter = memchr(letters, at[1], sizeof(letters) - (is_typed ? 1 : 2));
+        if (letter) {
+                *ret_character = (uint32_t)meant[letter - letters];
+                return 2;
+        }
+        int digits = at[1] == 'x' && is_typed ? 2 : 4, unit = read_hex(at + 2, end, digits);
+        if (unit < 0 || (digits == 4 && at[1] != 'u'))
+                return 0;
+        *ret_character = (uint32_t)unit;
+        if (unit < 0xd800 || unit > 0xdfff)
+                return 2 + (size_t)digits;
+        int low = end - at >= 12 && at[6] == '\\' && at[7] == 'u' ? read_hex(at + 8, end, 4) : -1;
+        if (unit < 0xdc00 && low >= 0xdc00 && low <= 0xdfff) {
+                *ret_character = (uint32_t)(0x10000 + ((unit - 0xd800) << 10) + (low - 0xdc00));
+                return 12;
+        }
+        *ret_character = REPLACEMENT;
+        return flags & CEL__JSON_PYTHON ? 6 : 0;
+}
+
+/* Step over one character of a string. Returns what is wrong with it; NULL: nothing. */
+static const char *read_character(cel__json_reader *r, cel__json *string)
+{
+        unsigned zeros = CEL__JSON_PYTHON | (string->kind == CEL__JSON_STRING ? CEL__JSON_ZEROS : 0);
+        bool is_escape = *r->at == '\\';
+        uint32_t character = 0;
+        size_t n = is_escape ? read_escape(r->at, r->end, r->flags, &character)
+                             : cel__utf8_read((const uint8_t *)r->at, (size_t)(r->end - r->at), &character);
+
+        r->at += n > 0 ? n : 1;
+        string->has_escapes |= is_escape;
+        if (n == 0)
+                return is_escape ? "the text that begins here has a backslash that stands for no character"
+                                 : "this is not UTF-8, as JSON has to be";
+        if (is_escape)
+                return character > 0 || r->flags & zeros ? NULL : "the text that begins here has \\u0000";
+        return character >= ' ' ? NULL : "the text that begins here has a line break or a control character";
+}
+
+/* Read a string or a name that begins with a quote of this row. */
+static bool read_quoted(cel__json_reader *r, const char *const *row, cel__json *string)
+{
+        const char *first = r->at, *wrong = NULL;
+        bool is_json = row == quotes[0];
+
+        r->at += is_json ? 1 : sign_bytes(r->at, r->end, row);
+        string->begin = r->at - 1;
+        for (;;) {
+                if (is_json)
+                        r->at += cel__copy_plain(NULL, (const uint8_t *)r->at, (const uint8_t *)r->end);
+                if (r->at == r->end)
+                        return refuse_text(r, first, "the text that begins here has no closing quote");
+                size_t n = is_json ? *r->at == '"' : sign_bytes(r->at, r->end, row);
+                if (n > 0) {
+                        string->end = r->at + 1;
+                        r->at += n;
+                        return !wrong || refuse_text(r, first, "%s", wrong);
+                }
+                const char *problem = read_character(r, string);
+                wrong = wrong ? wrong : problem;
+        }
+}
+
+size_t cel__json_unescape(const cel__json *text, char *to)
+{
+        bool has_quotes = text->kind != CEL__JSON_WORD;
+        const char *at = text->begin + has_quotes, *end = text->end - has_quotes, *start = to;
+
+        while (at < end) {
+                const char *escape = text->has_escapes ? memchr(at, '\\', (size_t)(end - at)) : NULL;
+                uint32_t character = 0;
+
+                to = mempcpy(to, at, (size_t)((escape ? escape : end) - at));
+                if (!escape)
+                        break;
+                size_t n = read_escape(escape, end, CEL__JSON_PYTHON | CEL__JSON_TYPED, &character);
+                if (n == 0) /* in an outline */
+                        *to++ = '\\';
+                else
+                        to = cel__utf8_put(to, character || text->kind != CEL__JSON_NAME ? character
+                                                                                         : REPLACEMENT);
+                at = escape + (n > 0 ? n : 1);
+        }
+        *to = '\0';
+        return (size_t)(to - start);
+}
+
+/* --- Words ------------------------------------------------------------------------------------ */
+
+static bool ends_word(const cel__json_reader *r, const char *at)
+{
+        if (is_digit(*at) || (*at >= 'a' && *at <= 'z'))
+                return false;
+        return *at == ',' || *at == '}' || is_space(*at) || strchr("]:=[{()`", *at) || quote_at(r, at) ||
+               (r->flags & CEL__JSON_TYPED && sign_bytes(at, r->end, typed_spaces) > 0);
+}
+
+/* JSON's words; if it is typed also Python's, however they are capitalized. */
+static cel__json_kind constant_of(const cel__json_reader *r, const cel__json *word)
+{
+        int (*compare)(const char *, const char *, size_t) = r->flags & CEL__JSON_TYPED ? strncasecmp
+                                                                                        : strncmp;
+        size_t n = cel__json_bytes(word);
+
+        if (n == 5 && compare(word->begin, "false", n) == 0)
+                return CEL__JSON_FALSE;
+        if (n == 4 && compare(word->begin, "null", n) == 0)
+                return CEL__JSON_NULL;
+        if (n == 4 && compare(word->begin, "true", n) == 0)
+                return CEL__JSON_TRUE;
+        return n == 4 && r->flags & CEL__JSON_TYPED && compare(word->begin, "none", n) == 0 ? CEL__JSON_NULL
+                                                                                            : CEL__JSON_NONE;
+}
+
+/* Step over one digit or more. */
+static bool skip_digits(const char **at, const char *end)
+{
+        const char *first = *at;
+
+        while (*at < end && is_digit(**at))
+                (*at)++;
+        return *at > first;
+}
+
+double cel__json_real(const cel__json *number)
+{
+        cel_auto_free char *text = strndup(number->begin, cel__json_bytes(number));
+        locale_t c = newlocale(LC_ALL_MASK, "C", (locale_t)0); /* costs nothing: glibc has this one ready */
+        double value = text ? strtod_l(text, NULL, c) : NAN;
+
+        freelocale(c);
+        return value;
+}
+
+/* What kind of number a word is; WORD: one that jansson cannot hold and the flags allow. NONE: none, and `error` may say why. */
+static cel__json_kind number_of(cel__json_reader *r, const cel__json *word)
+{
+        bool is_negative = *word->begin == '-';
+        const char *first = word->begin + is_negative, *at = first, *end = word->end;
+        bool good = skip_digits(&at, end) && (*first != '0' || at == first + 1), is_integer = at == end;
+
+        if (good && at < end && *at == '.') {
+                at++;
+                good = skip_digits(&at, end);
+        }
+        bool has_exponent = good && at < end && (*at | 0x20) == 'e';
+        if (has_exponent) {
+                at += 1 + (at + 1 < end && (at[1] == '+' || at[1] == '-'));
+                good = skip_digits(&at, end);
+        }
+        if (!good || at < end)
+                return CEL__JSON_NONE;
+        const char *largest = is_negative ? "9223372036854775808" : "9223372036854775807";
+        if (is_integer &&
+            (end - first < INTEGER_DIGITS_MAX ||
+             (end - first == INTEGER_DIGITS_MAX && memcmp(first, largest, INTEGER_DIGITS_MAX) <= 0)))
+                return CEL__JSON_INTEGER;
+        double value = has_exponent || end - first > FINITE_BYTES_MAX ? cel__json_real(word) : 0;
+        if (isnan(value))
+                r->error = CEL_ENOMEM;
+        else if (!is_integer && !isinf(value))
+                return CEL__JSON_REAL;
+        else if (r->flags & CEL__JSON_PYTHON || (r->flags & CEL__JSON_LONG_INTEGERS && !isinf(value)))
+                return CEL__JSON_WORD;
+        refuse_text(r, word->begin, "this number is too large");
+        return CEL__JSON_NONE;
+}
+
+static bool check_value_word(cel__json_reader *r, cel__json *word)
+{
+        static const char *const pythons[] = {"NaN", "Infinity", "-Infinity", NULL};
+        size_t n = cel__json_bytes(word);
+
+        if (word->begin == r->end)
+                return refuse_text(r, r->end, "it ends where a value is missing");
+        if (n == 0)
+                return refuse_text(r, r->at, "there is \"%c\" where a value is missing",
+                                   *r->at ? *r->at : '?');
+        word->kind = is_digit(*word->begin) || *word->begin == '-' ? number_of(r, word)
+                                                                   : constant_of(r, word);
+        if (!word->kind && r->flags & CEL__JSON_PYTHON && sign_bytes(word->begin, word->end, pythons) == n)
+                word->kind = CEL__JSON_WORD;
+        return word->kind ||
+               refuse_text(r, word->begin,
+                           "\"%.*s\" is in no quotes, and neither a number nor true, false or null",
+                           (int)(n < WORD_SHOWN_BYTES ? n : WORD_SHOWN_BYTES), word->begin);
+}
+
+/* A typed name needs no quotes, if it can be nothing else. */
+static bool check_name_word(cel__json_reader *r, cel__json *word)
+{
+        uint32_t character;
+        size_t n;
+
+        if (word->begin == r->end)
+                return refuse_text(r, r->end, "it ends without its \"}\"");
+        if (!(r->flags & CEL__JSON_TYPED) || word->begin == word->end || constant_of(r, word))
+                return refuse_text(r, word->begin, "there is no name in double quotes");
+        for (const char *at = word->begin; at < word->end; at += n)
+                if ((n = cel__utf8_read((const uint8_t *)at, (size_t)(word->end - at), &character)) == 0)
+                        return refuse_text(r, word->begin, "this is not UTF-8, as JSON has to be");
+        word->kind = CEL__JSON_WORD;
+        return true;
+}
+
+/* --- Outlines --------------------------------------------------------------------------------- */
+
+/* A quote is escaped if an odd number of backslashes precedes it. */
+static const char *skip_string(const char *at, const char *end)
+{
+        while ((at = memchr(at + 1, '"', (size_t)(end - at - 1)))) {
+                const char *first = at;
+
+                while (first[-1] == '\\') /* at the latest, the first quote ends this */
+                        first--;
+                if ((at - first) % 2 == 0)
+                        return at + 1;
+        }
+        return end;
+}
+
+const char *cel__json_skip_value(const char *at, const char *end)
+{
+        size_t depth = 0;
+
+        if (at < end && *at != '"' && *at != '{' && *at != '[') {
+                while (at < end && *at && *at != ',' && *at != ']' && *at != '}' && !is_space(*at))
+                        at++;
+                return at;
+        }
+        while (at < end) {
+                depth += *at == '{' || *at == '[';
+                depth -= *at == '}' || *at == ']';
+                at = *at == '"' ? skip_string(at, end) : at + 1;
+                if (depth == 0)
+                        break;
+        }
+        return at;
+}
+
+/* What has no quotes and no brackets is a WORD here. */
+static bool read_outlined(cel__json_reader *r, char first, cel__json *item)
+{
+        item->begin = r->at;
+        item->end = r->at = cel__json_skip_value(r->at, r->end);
+        if (first == '"' && cel__json_bytes(item) >= 2)
+                item->has_escapes = memchr(item->begin, '\\', cel__json_bytes(item));
+        else if (item->kind == CEL__JSON_NAME)
+                return refuse_text(r, item->begin, "there is no name in double quotes");
+        else
+                item->kind = first == '{'   ? CEL__JSON_OBJECT
+                             : first == '[' ? CEL__JSON_ARRAY
+                                            : CEL__JSON_WORD;
+        return true;
+}
+
+/* --- Items ------------------------------------------------------------------------------------ */
+
+/* Read a NAME, or a value that is a STRING unless it proves to be something else. `first` is its first byte. */
+__attribute__((noinline)) static bool read_any_token(cel__json_reader *r, char first, cel__json_kind kind,
+                                                     cel__json *item)
+{
+        const char *const *row = first == '"' ? quotes[0] : NULL;
+
+        *item = (cel__json){.kind = kind};
+        if (r->flags & CEL__JSON_OUTLINE)
+                return read_outlined(r, first, item);
+        if (!row && r->flags & CEL__JSON_TYPED) {
+                row = quote_at(r, r->at + (first == 'u')); /* Python 2 writes u'text' */
+                r->at += row && first == 'u';
+        }
+        if (row)
+                return read_quoted(r, row, item);
+        item->begin = r->at;
+        while (r->at < r->end && !ends_word(r, r->at))
+                r->at++;
+        item->end = r->at;
+        return kind == CEL__JSON_NAME ? check_name_word(r, item) : check_value_word(r, item);
+}
+
+/* The same. Most tokens are strings of plain bytes. */
+__attribute__((always_inline)) static inline bool read_token(cel__json_reader *r, char first,
+                                                             cel__json_kind kind, cel__json *item)
+{
+        const char *begin = r->at, *end = r->end;
+
+        if (first == '"') {
+                const char *quote = begin + 1 +
+                                    cel__copy_plain(NULL, (const uint8_t *)begin + 1, (const uint8_t *)end);
+
+                if (quote < end && *quote == '"') {
+                        *item = (cel__json){kind, false, begin, r->at = quote + 1};
+                        return true;
+                }
+        }
+        return read_any_token(r, first, kind, item);
+}
+
+__attribute__((always_inline)) static inline bool read_value(cel__json_reader *r, char first)
+{
+        r->is_open = (first == '{' || first == '[') && (r->depth == 0 || !(r->flags & CEL__JSON_OUTLINE));
+        if (!r->is_open)
+                return read_token(r, first, CEL__JSON_STRING, &r->value);
+        if (r->depth == r->depth_max) {
+                refuse_text(r, r->at, "this is nested too deep");
+                r->error = CEL_ETOOBIG;
+                return false;
+        }
+        r->depth++;
+        uint64_t *bits = &r->objects[r->depth / 64], bit = UINT64_C(1) << r->depth % 64;
+        *bits = first == '{' ? *bits | bit : *bits & ~bit;
+        r->closer = first == '{' ? '}' : ']';
+        r->value = (cel__json){first == '{' ? CEL__JSON_OBJECT : CEL__JSON_ARRAY, false, r->at, r->at + 1};
+        r->at++;
+        return true;
+}
+
+static bool read_end(cel__json_reader *r)
+{
+        r->value = (cel__json){CEL__JSON_END, false, r->at, r->at + 1};
+        r->at++;
+        r->is_open = false;
+        r->depth--;
+        r->closer = r->objects[r->depth / 64] >> r->depth % 64 & 1 ? '}' : ']';
+        return true;
+}
+
+void cel__json_reader_init(cel__json_reader *reader, const char *text, size_t n, unsigned flags,
+                           unsigned depth_max)
+{
+        cel_assert(depth_max <= CEL__JSON_LEVELS_MAX);
+        text = text ? text : ""; /* nothing may be added to NULL, not even 0 */
+        *reader = (cel__json_reader){
+                .text = text, .at = text, .end = text + n, .flags = flags, .depth_max = depth_max};
+}
+
+bool cel__json_next(cel__json_reader *reader)
+{
+        cel__json_reader *r = reader;
+
+        if (r->error < 0)
+                return false;
+        char next = peek_sign(r);
+        r->name.kind = CEL__JSON_NONE;
+        if (r->depth == 0 && r->value.kind)
+                return r->at < r->end && refuse_text(r, r->at, "something follows behind its end");
+        if (r->depth == 0)
+                return read_value(r, next);
+        if (next == r->closer)
+                return read_end(r);
+        if (!r->is_open) {
+                if (r->at == r->end)
+                        return refuse_text(r, r->at, "it ends without its \"%c\"", r->closer);
+                if (next != ',')
+                        return refuse_text(r, r->at, "there is no \",\" or \"%c\" behind a value", r->closer);
+                r->at++;
+                next = peek(r);
+                if (next == r->closer && r->flags & CEL__JSON_TYPED)
+                        return read_end(r);
+        }
+        if (r->closer == '}') {
+                if (!read_token(r, next, CEL__JSON_NAME, &r->name))
+                        return false;
+                if (peek_sign(r) != ':')
+                        return refuse_text(r, r->at, "there is no \":\" behind a name");
+                r->at++;
+                next = peek(r);
+        }
+        return read_value(r, next);
+}
+
+bool cel__json_finish(cel__json_reader *reader)
+{
+        for (unsigned outside = reader->depth - reader->is_open; reader->depth > outside;)
+                if (!cel__json_next(reader))
+                        return false;
+        return true;
+}
+
+int cel__json_check(cel__json_reader *reader)
+{
+        cel__json_next(reader);
+        cel__json_kind kind = reader->value.kind;
+
+        while (cel__json_next(reader))
+                continue;
+        return reader->error < 0 ? reader->error : (int)kind;
+}
