@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Design notes. Signs are left where they are: only sizes are looked at. */
+ * Design notes. Signs are left where they are: only sizes are looked at. The reader of JSON is of no use here, since numbers are also
+ * looked for within strings. */
 #include "bridge/text/long_integers.h"
 
 #include <ctype.h>
@@ -21,14 +22,27 @@ typedef struct bridge_long_integer {
         double value;
 } integer;
 
-/* --- Scanning --------------------------------------------------------------------------------- */
+/* A number in a text, without its sign. */
+typedef struct number {
+        const char *at;
+        size_t n;
+        bool in_string;
+} number;
 
-/* How long the number is that begins here, without a sign. */
-static size_t span_number(const char *at)
+/* Go to the next number, which may be in a string too: jq writes them there. False: there is none. */
+static bool next_number(number *last, const char *end)
 {
         static const char digits[] = "0123456789";
-        size_t n = strspn(at, digits);
+        const char *at = last->at + last->n;
 
+        for (; at < end && !isdigit((unsigned char)*at); at++) {
+                last->in_string ^= *at == '"';
+                if (*at == '\\')
+                        at += at[1] == 'u' && end - at > 5 ? 5 : 1;
+        }
+        if (at >= end)
+                return false;
+        size_t n = strspn(at, digits);
         if (at[n] == '.' && isdigit((unsigned char)at[n + 1]))
                 n += 1 + strspn(at + n + 1, digits);
         if (at[n] == 'e' || at[n] == 'E') {
@@ -37,33 +51,16 @@ static size_t span_number(const char *at)
                 if (isdigit((unsigned char)at[n + 1 + sign]))
                         n += 1 + sign + strspn(at + n + 1 + sign, digits);
         }
-        return n;
+        last->at = at;
+        last->n = n;
+        return true;
 }
 
-/* The next number of the text, and the length of what is before it; NULL: there is none. */
-static const char *next_number(const char *at, const char *end, bool *in_string, size_t *ret_n)
+static bool is_long(const number *one)
 {
-        for (; at < end; at++) {
-                if (isdigit((unsigned char)*at)) {
-                        *ret_n = span_number(at);
-                        return at;
-                }
-                if (*at == '"')
-                        *in_string = !*in_string;
-                else if (*at == '\\' && at[1] == 'u')
-                        at += end - at > 5 ? 5 : 1;
-                else if (*at == '\\')
-                        at++;
-        }
-        return NULL;
+        return !one->in_string && one->n >= DIGITS_MIN && one->n <= DIGITS_MAX &&
+               strspn(one->at, "0123456789") == one->n;
 }
-
-static bool is_long(const char *number, size_t n)
-{
-        return n >= DIGITS_MIN && n <= DIGITS_MAX && strspn(number, "0123456789") == n;
-}
-
-/* --- The integers of a text ------------------------------------------------------------------- */
 
 static int compare_digits(const void *a, const void *b)
 {
@@ -74,42 +71,29 @@ static int compare_digits(const void *a, const void *b)
         return memcmp(x->digits, y->digits, x->n);
 }
 
-static bool collect(const char *json, size_t n, bridge_long_integers *ret)
+static int compare_values(const void *a, const void *b)
 {
-        const char *end = json + n;
-        bool in_string = false;
-        size_t room = 0, length;
+        double x = ((const integer *)a)->value, y = ((const integer *)b)->value;
 
-        for (const char *at = json; (at = next_number(at, end, &in_string, &length)); at += length) {
-                if (in_string || !is_long(at, length))
-                        continue;
-                if (ret->n == room) {
-                        room = room > 0 ? 2 * room : 16;
-                        integer *more = realloc(ret->all, room * sizeof(*more));
-
-                        if (!more)
-                                return false;
-                        ret->all = more;
-                }
-                ret->all[ret->n++] = (integer){.digits = at, .n = length};
-        }
-        return true;
+        return (x > y) - (x < y);
 }
 
 /* Of a positive one. */
 static double next_double(double value)
 {
-        uint64_t bits;
+        union {
+                double value;
+                uint64_t bits;
+        } next = {value};
 
-        memcpy(&bits, &value, sizeof(bits));
-        bits++;
-        memcpy(&value, &bits, sizeof(bits));
-        return value;
+        next.bits++;
+        return next.value;
 }
 
 /* Each gets the nearest double that no smaller one has. */
 static void choose_values(bridge_long_integers *integers)
 {
+        qsort(integers->all, integers->n, sizeof(*integers->all), compare_digits);
         for (size_t i = 0; i < integers->n; i++) {
                 integer *one = &integers->all[i], *before = i > 0 ? one - 1 : NULL;
 
@@ -121,92 +105,68 @@ static void choose_values(bridge_long_integers *integers)
         }
 }
 
-/* --- Replacing -------------------------------------------------------------------------------- */
+/* Which integer a number stands for, on its way to the program or `back`; NULL: none, so that it stays as it is. */
+static const integer *find_integer(const bridge_long_integers *integers, const number *one, bool back)
+{
+        const integer wanted = {.digits = one->at, .n = one->n, .value = back ? strtod(one->at, NULL) : 0};
+        const integer *found = back || is_long(one)
+                                       ? bsearch(&wanted, integers->all, integers->n, sizeof(wanted),
+                                                 back ? compare_values : compare_digits)
+                                       : NULL;
 
-/* Which integer a number of the text stands for; NULL: none, so that it stays as it is. */
-typedef const integer *(*finder)(const bridge_long_integers *integers, const char *number, size_t n,
-                                 bool in_string);
+        /* In a string, the number may be one that was there before. */
+        return found && one->in_string && memmem(integers->source, integers->source_n, one->at, one->n)
+                       ? NULL
+                       : found;
+}
 
-/* The text with another number in the place of each that stands for an integer. */
-static char *replace(const bridge_long_integers *integers, const char *json, size_t n, finder find,
-                     void (*put)(FILE *out, const integer *one), size_t *ret_n)
+/* The text with its double in the place of each integer, or the other way if it comes `back`. */
+static char *replace_numbers(const bridge_long_integers *integers, const char *json, size_t n, bool back,
+                             size_t *ret_n)
 {
         char *text = NULL;
         FILE *out = open_memstream(&text, ret_n);
         const char *done = json, *end = json + n;
-        bool in_string = false;
-        size_t length;
 
         if (!out)
                 return NULL;
-        for (const char *at = json; integers->n > 0 && (at = next_number(at, end, &in_string, &length));
-             at += length) {
-                const integer *one = find(integers, at, length, in_string);
+        for (number one = {.at = json}; integers->n > 0 && next_number(&one, end);) {
+                const integer *found = find_integer(integers, &one, back);
 
-                if (!one)
+                if (!found)
                         continue;
-                fwrite(done, 1, (size_t)(at - done), out);
-                put(out, one);
-                done = at + length;
+                fwrite(done, 1, (size_t)(one.at - done), out);
+                if (back)
+                        fwrite(found->digits, 1, found->n, out);
+                else
+                        fprintf(out, "%.0f", found->value);
+                done = one.at + one.n;
         }
         fwrite(done, 1, (size_t)(end - done), out);
         return fclose(out) == 0 ? text : NULL;
 }
 
-static const integer *find_digits(const bridge_long_integers *integers, const char *number, size_t n,
-                                  bool in_string)
-{
-        const integer wanted = {.digits = number, .n = n};
-
-        if (in_string || !is_long(number, n))
-                return NULL;
-        return bsearch(&wanted, integers->all, integers->n, sizeof(*integers->all), compare_digits);
-}
-
-static void put_value(FILE *out, const integer *one)
-{
-        fprintf(out, "%.0f", one->value);
-}
-
 char *bridge_long_integers_hide(const char *json, size_t n, bridge_long_integers *ret, size_t *ret_n)
 {
-        *ret = (bridge_long_integers){.source = json, .source_n = n};
-        if (!collect(json, n, ret))
+        size_t count = 0;
+
+        for (number one = {.at = json}; next_number(&one, json + n);)
+                count += is_long(&one);
+        *ret = (bridge_long_integers){
+                .source = json, .source_n = n, .all = calloc(count + 1, sizeof(integer))};
+        if (!ret->all)
                 return NULL;
-        if (ret->n > 0)
-                qsort(ret->all, ret->n, sizeof(*ret->all), compare_digits);
+        for (number one = {.at = json}; ret->n < count && next_number(&one, json + n);)
+                if (is_long(&one))
+                        ret->all[ret->n++] = (integer){.digits = one.at, .n = one.n};
         choose_values(ret);
-        return replace(ret, json, n, find_digits, put_value, ret_n);
-}
-
-static int compare_values(const void *a, const void *b)
-{
-        double x = ((const integer *)a)->value, y = ((const integer *)b)->value;
-
-        return (x > y) - (x < y);
-}
-
-/* In a text, the number may be one that was there before. */
-static const integer *find_value(const bridge_long_integers *integers, const char *number, size_t n,
-                                 bool in_string)
-{
-        const integer *one = bsearch(&(integer){.value = strtod(number, NULL)}, integers->all, integers->n,
-                                     sizeof(*integers->all), compare_values);
-
-        if (one && in_string && memmem(integers->source, integers->source_n, number, n))
-                return NULL;
-        return one;
-}
-
-static void put_digits(FILE *out, const integer *one)
-{
-        fwrite(one->digits, 1, one->n, out);
+        return replace_numbers(ret, json, n, false, ret_n);
 }
 
 char *bridge_long_integers_restore(const bridge_long_integers *integers, const char *json, size_t n,
                                    size_t *ret_n)
 {
-        return replace(integers, json, n, find_value, put_digits, ret_n);
+        return replace_numbers(integers, json, n, true, ret_n);
 }
 
 void bridge_long_integers_fini(bridge_long_integers *integers)
