@@ -15,47 +15,35 @@ static size_t without_remote(const char *text)
         return n > suffix_n && strcmp(text + n - suffix_n, suffix) == 0 ? n - suffix_n : n;
 }
 
-static int put_name(cel__buf *out, const char *name, const char *text, size_t n)
+/* Without arguments, a list is begun in their place, with the message as the only one. */
+static void put_args(cel__members *object, const cel_remote_error *error)
 {
-        int r = cel__put_member_text(out, name, "", 0);
-
-        return r < 0 ? r : cel__json_write_string(text, n, out);
-}
-
-static int put_args(const cel_remote_error *error, cel__buf *out)
-{
-        int r;
-
+        cel__put_member(object, "args", error->args, "[");
         if (error->args)
-                return cel__put_member(out, "args", error->args);
-        r = cel__put_member_text(out, "args", "[", 1);
-        if (r >= 0)
-                r = cel__json_write_string(error->message, strlen(error->message), out);
-        return r < 0 ? r : cel__buf_append(out, "]", 1);
+                return;
+        if (object->error >= 0)
+                object->error = cel__json_write_string(error->message, strlen(error->message), &object->text);
+        if (object->error >= 0)
+                object->error = cel__buf_append(&object->text, "]", 1);
 }
 
 int cel__failure_encode(const cel_remote_error *error, cel__buf *out)
 {
         size_t class_n = without_remote(error->class_name), module_n = without_remote(error->module);
+        cel__members object;
 
         if (!error->class_name[class_n] || !error->module[module_n]) { /* only together they mean it */
                 class_n = strlen(error->class_name);
                 module_n = strlen(error->module);
         }
-        int r = put_name(out, "class", error->class_name, class_n);
-        if (r >= 0)
-                r = put_name(out, "module", error->module, module_n);
-        if (r >= 0)
-                r = cel__put_member_string(out, "message", error->message);
-        if (r >= 0)
-                r = error->traceback ? cel__put_member(out, "tb", error->traceback)
-                                     : cel__put_member_text(out, "tb", "[]", 2);
-        if (r >= 0)
-                r = put_args(error, out);
-        if (r >= 0)
-                r = error->kwargs ? cel__put_member(out, "kwargs", error->kwargs)
-                                  : cel__put_member_text(out, "kwargs", "{}", 2);
-        return r < 0 ? r : cel__put_members_end(out);
+        cel__members_init(&object, out);
+        cel__put_member_bytes(&object, "class", error->class_name, class_n);
+        cel__put_member_bytes(&object, "module", error->module, module_n);
+        cel__put_member_string(&object, "message", error->message);
+        cel__put_member(&object, "tb", error->traceback, "[]");
+        put_args(&object, error);
+        cel__put_member(&object, "kwargs", error->kwargs, "{}");
+        return cel__members_finish(&object, 1, out);
 }
 
 /* --- Decoding --------------------------------------------------------------------------------- */

@@ -6,82 +6,94 @@
 #include <stdio.h>
 #include <string.h>
 
-/* What stands before the member's value, with a name of ours. */
-static int begin_member(cel__buf *out, const char *name)
+void cel__members_init(cel__members *object, const cel__buf *out)
+{
+        enum { USUAL_BYTES = 1000 }; /* most messages take no more, so their buffer need not grow */
+
+        object->error = 0;
+        cel__buf_init(&object->text, out->bytes_max);
+        cel__buf_reserve(&object->text, USUAL_BYTES, NULL);
+}
+
+int cel__members_finish(cel__members *object, int version, cel__buf *out)
+{
+        cel__buf *text = &object->text;
+        int r = object->error < 0 ? object->error : cel__buf_append(text, "}", 1);
+
+        if (r >= 0)
+                r = version == 2
+                            ? cel__envelope_wrap((const char *)cel__buf_head(text), cel__buf_used(text), out)
+                            : cel__buf_append(out, cel__buf_head(text), cel__buf_used(text));
+        cel__buf_fini(text);
+        return r;
+}
+
+/* Put what stands before a member's value. False: the object has failed. */
+static bool begin_member(cel__members *object, const char *name)
 {
         size_t n = strlen(name);
-        bool first = cel__buf_used(out) == 0;
-        int r = 0;
-        uint8_t *start = cel__buf_reserve(out, n + sizeof(", \"\": ") - 1, &r);
+        bool first = cel__buf_used(&object->text) == 0;
+        uint8_t *start = object->error < 0 ? NULL
+                                           : cel__buf_reserve(&object->text, n + sizeof(", \"\": ") - 1,
+                                                              &object->error);
 
         if (!start)
-                return r;
+                return false;
         uint8_t *to = first ? cel__put_bytes(start, "{\"", 2) : cel__put_bytes(start, ", \"", 3);
         to = cel__put_bytes(to, name, n);
         to = cel__put_bytes(to, "\": ", 3);
-        cel__buf_commit(out, (size_t)(to - start));
-        return 0;
+        cel__buf_commit(&object->text, (size_t)(to - start));
+        return true;
 }
 
-/* The same with any name. */
-static int begin_any_member(cel__buf *out, const char *name)
+void cel__put_member(cel__members *object, const char *name, const json_t *value, const char *json)
 {
-        bool first = cel__buf_used(out) == 0;
-        int r = first ? cel__buf_append(out, "{", 1) : cel__buf_append(out, ", ", 2);
-
-        if (r >= 0)
-                r = cel__json_write_string(name, strlen(name), out);
-        return r < 0 ? r : cel__buf_append(out, ": ", 2);
+        if (begin_member(object, name))
+                object->error = value ? cel__json_write(value, &object->text)
+                                      : cel__buf_append(&object->text, json, strlen(json));
 }
 
-int cel__put_member(cel__buf *out, const char *name, const json_t *value)
+void cel__put_member_bytes(cel__members *object, const char *name, const char *string, size_t n)
 {
-        int r = begin_member(out, name);
-
-        return r < 0 ? r : cel__json_write(value, out);
+        if (begin_member(object, name))
+                object->error = string ? cel__json_write_string(string, n, &object->text)
+                                       : cel__buf_append(&object->text, "null", 4);
 }
 
-int cel__put_member_string(cel__buf *out, const char *name, const char *value)
+void cel__put_member_string(cel__members *object, const char *name, const char *string)
 {
-        int r = begin_member(out, name);
-
-        if (r < 0)
-                return r;
-        return value ? cel__json_write_string(value, strlen(value), out) : cel__buf_append(out, "null", 4);
+        cel__put_member_bytes(object, name, string, string ? strlen(string) : 0);
 }
 
-int cel__put_member_text(cel__buf *out, const char *name, const char *text, size_t n)
+void cel__put_members_of(cel__members *object, const char *other)
 {
-        int r = begin_member(out, name);
+        size_t n = strlen(other);
+        bool is_object = n >= sizeof("{\"\":0}") - 1 && other[0] == '{' && other[1] == '"' &&
+                         other[n - 1] == '}';
 
-        return r < 0 ? r : cel__buf_append(out, text, n);
+        object->error = is_object ? cel__buf_append(&object->text, other, n - 1) : CEL_EINVAL;
 }
 
-int cel__put_members_of(cel__buf *out, const char *object)
+void cel__put_context(cel__members *object, const json_t *context)
 {
-        size_t n = strlen(object);
+        json_t *members = (json_t *)(uintptr_t)context, *value; /* jansson's iterators do not know const */
+        int r = context && !json_is_object(context) ? CEL_EINVAL : object->error;
+        const char *key;
 
-        if (n < sizeof("{\"\":0}") - 1 || object[0] != '{' || object[1] != '"' || object[n - 1] != '}')
-                return CEL_EINVAL;
-        return cel__buf_append(out, object, n - 1);
-}
-
-int cel__put_context(cel__buf *out, const json_t *context)
-{
-        json_t *object = (json_t *)(uintptr_t)context; /* jansson's iterators do not know const */
-        int r = 0;
-
-        for (void *at = json_object_iter(object); at && r >= 0; at = json_object_iter_next(object, at)) {
+        json_object_foreach (members, key, value) {
                 char name[512];
-                const char *key = json_object_iter_key(at);
+                size_t n = (size_t)snprintf(name, sizeof(name), CEL__CONTEXT_PREFIX "%s", key);
 
-                if (snprintf(name, sizeof(name), CEL__CONTEXT_PREFIX "%s", key) >= (int)sizeof(name))
-                        return CEL_EINVAL;
-                r = begin_any_member(out, name);
                 if (r >= 0)
-                        r = cel__json_write(json_object_iter_value(at), out);
+                        r = n < sizeof(name) ? cel__buf_append(&object->text, ", ", 2) : CEL_EINVAL;
+                if (r >= 0)
+                        r = cel__json_write_string(name, n, &object->text);
+                if (r >= 0)
+                        r = cel__buf_append(&object->text, ": ", 2);
+                if (r >= 0)
+                        r = cel__json_write(value, &object->text);
         }
-        return r;
+        object->error = r;
 }
 
 int cel__get_context(const json_t *message, json_t **ret_context)
@@ -104,9 +116,4 @@ int cel__get_context(const json_t *message, json_t **ret_context)
         }
         *ret_context = context;
         return 0;
-}
-
-int cel__put_members_end(cel__buf *out)
-{
-        return cel__buf_used(out) == 0 ? cel__buf_append(out, "{}", 2) : cel__buf_append(out, "}", 1);
 }

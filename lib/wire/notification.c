@@ -2,7 +2,6 @@
 #include "wire/notification.h"
 #include "wire/members.h"
 
-#include <string.h>
 #include <strings.h>
 
 const char *const cel__priorities[CEL__PRIORITIES_N + 1] = {"audit", "debug",    "info",   "warn",
@@ -51,48 +50,24 @@ int cel__notification_read(cel__envelope *envelope, const cel_message *raw, bool
         return 0;
 }
 
-static int put_told(const cel__notification *n, cel__buf *out)
-{
-        if (n->text)
-                return cel__put_members_of(out, n->text);
-
-        int r = cel__put_member_string(out, "message_id", n->message_id);
-        if (r >= 0)
-                r = cel__put_member_string(out, "publisher_id", n->publisher_id);
-        if (r >= 0)
-                r = cel__put_member_string(out, "event_type", n->event_type);
-        if (r >= 0)
-                r = cel__put_member_string(out, "priority", n->priority);
-        if (r >= 0)
-                r = cel__put_member(out, "payload", n->payload);
-        if (r >= 0)
-                r = cel__put_member_string(out, "timestamp", n->timestamp);
-        return r;
-}
-
-static int put_notification(const cel__notification *n, cel__buf *out)
-{
-        int r = put_told(n, out);
-
-        if (r >= 0 && n->unique_id)
-                r = cel__put_member_string(out, "_unique_id", n->unique_id);
-        if (r >= 0 && n->context)
-                r = cel__put_context(out, n->context);
-        return r < 0 ? r : cel__put_members_end(out);
-}
-
 int cel__notification_encode(const cel__notification *notification, int version, cel__buf *out)
 {
-        cel__buf inner;
+        const cel__notification *n = notification;
+        cel__members object;
 
-        if (notification->context && !json_is_object(notification->context))
-                return CEL_EINVAL;
-        cel__buf_init(&inner, out->bytes_max);
-        int r = put_notification(notification, &inner);
-        if (r >= 0 && version == 2)
-                r = cel__envelope_wrap((const char *)cel__buf_head(&inner), cel__buf_used(&inner), out);
-        else if (r >= 0)
-                r = cel__buf_append(out, cel__buf_head(&inner), cel__buf_used(&inner));
-        cel__buf_fini(&inner);
-        return r;
+        cel__members_init(&object, out);
+        if (n->text) {
+                cel__put_members_of(&object, n->text);
+        } else {
+                cel__put_member_string(&object, "message_id", n->message_id);
+                cel__put_member_string(&object, "publisher_id", n->publisher_id);
+                cel__put_member_string(&object, "event_type", n->event_type);
+                cel__put_member_string(&object, "priority", n->priority);
+                cel__put_member(&object, "payload", n->payload, "null");
+                cel__put_member_string(&object, "timestamp", n->timestamp);
+        }
+        if (n->unique_id)
+                cel__put_member_string(&object, "_unique_id", n->unique_id);
+        cel__put_context(&object, n->context);
+        return cel__members_finish(&object, version, out);
 }

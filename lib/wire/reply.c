@@ -3,46 +3,18 @@
 #include "wire/explain.h"
 #include "wire/members.h"
 
-#include <stdlib.h>
-#include <string.h>
-
-static int put_failure(const cel__reply *reply, cel__buf *out)
-{
-        if (!reply->failure)
-                return cel__put_member_text(out, "failure", "null", 4);
-        int r = cel__put_member_text(out, "failure", "", 0);
-        return r < 0 ? r : cel__json_write_string(reply->failure, reply->failure_bytes, out);
-}
-
-static int put_reply(const cel__reply *reply, cel__buf *out)
-{
-        const char *text = reply->result_text;
-        int r = text ? cel__put_member_text(out, "result", text, strlen(text))
-                     : cel__put_member(out, "result", reply->result);
-
-        if (r >= 0)
-                r = put_failure(reply, out);
-        if (r >= 0)
-                r = reply->ending ? cel__put_member_text(out, "ending", "true", 4)
-                                  : cel__put_member_text(out, "ending", "false", 5);
-        if (r >= 0)
-                r = cel__put_member_string(out, "_msg_id", reply->msg_id);
-        if (r >= 0)
-                r = cel__put_member_string(out, "_unique_id", reply->unique_id);
-        return r < 0 ? r : cel__put_members_end(out);
-}
-
 int cel__reply_encode(const cel__reply *reply, cel__buf *out)
 {
-        cel__buf inner;
+        const char *text = reply->result_text;
+        cel__members object;
 
-        cel__buf_init(&inner, out->bytes_max);
-        cel__buf_reserve(&inner, CEL__USUAL_BYTES, NULL);
-        int r = put_reply(reply, &inner);
-        if (r >= 0)
-                r = cel__envelope_wrap((const char *)cel__buf_head(&inner), cel__buf_used(&inner), out);
-        cel__buf_fini(&inner);
-        return r;
+        cel__members_init(&object, out);
+        cel__put_member(&object, "result", text ? NULL : reply->result, text ? text : "null");
+        cel__put_member_bytes(&object, "failure", reply->failure, reply->failure_bytes);
+        cel__put_member(&object, "ending", NULL, reply->ending ? "true" : "false");
+        cel__put_member_string(&object, "_msg_id", reply->msg_id);
+        cel__put_member_string(&object, "_unique_id", reply->unique_id);
+        return cel__members_finish(&object, 2, out);
 }
 
 int cel__reply_open(const void *body, size_t n, cel__envelope *ret_envelope, cel__reply *ret_reply,

@@ -1,74 +1,46 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "wire/request.h"
-#include "wire/bytes.h"
+#include "base/digits.h"
 #include "wire/explain.h"
 #include "wire/members.h"
 
 #include <limits.h>
 #include <stdatomic.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 /* --- Encoding --------------------------------------------------------------------------------- */
 
-static int put_timeout(int monitor_s, cel__buf *out)
+static void put_asked(cel__members *object, const cel__request *q)
 {
-        char text[32];
-        int n = monitor_s > 0 ? snprintf(text, sizeof(text), "%d", monitor_s)
-                              : snprintf(text, sizeof(text), "null");
-
-        return cel__put_member_text(out, "_timeout", text, (size_t)n);
-}
-
-static int put_asked(const cel__request *q, cel__buf *out)
-{
-        if (q->asked)
-                return cel__put_members_of(out, q->asked);
-
-        int r = cel__put_member_string(out, "method", q->method);
-        if (r >= 0)
-                r = q->args ? cel__put_member(out, "args", q->args)
-                            : cel__put_member_text(out, "args", "{}", 2);
-        if (r >= 0 && q->name_space)
-                r = cel__put_member_string(out, "namespace", q->name_space);
-        if (r >= 0 && q->version)
-                r = cel__put_member_string(out, "version", q->version);
-        return r;
-}
-
-static int put_request(const cel__request *q, cel__buf *out)
-{
-        int r = put_asked(q, out);
-
-        if (r >= 0 && q->msg_id) {
-                r = cel__put_member_string(out, "_msg_id", q->msg_id);
-                if (r >= 0)
-                        r = cel__put_member_string(out, "_reply_q", q->reply_queue);
-                if (r >= 0)
-                        r = put_timeout(q->monitor_s, out);
-        }
-        if (r >= 0)
-                r = cel__put_member_string(out, "_unique_id", q->unique_id);
-        if (r >= 0 && q->context)
-                r = cel__put_context(out, q->context);
-        return r < 0 ? r : cel__put_members_end(out);
+        cel__put_member_string(object, "method", q->method);
+        cel__put_member(object, "args", q->args, "{}");
+        if (q->name_space)
+                cel__put_member_string(object, "namespace", q->name_space);
+        if (q->version)
+                cel__put_member_string(object, "version", q->version);
 }
 
 int cel__request_encode(const cel__request *request, cel__buf *out)
 {
-        cel__buf inner;
+        char timeout[CEL__DIGITS_BYTES] = "null";
+        cel__members object;
 
-        if ((request->args && !json_is_object(request->args)) ||
-            (request->context && !json_is_object(request->context)))
+        if (request->args && !json_is_object(request->args))
                 return CEL_EINVAL;
-        cel__buf_init(&inner, out->bytes_max);
-        cel__buf_reserve(&inner, CEL__USUAL_BYTES, NULL);
-        int r = put_request(request, &inner);
-        if (r >= 0)
-                r = cel__envelope_wrap((const char *)cel__buf_head(&inner), cel__buf_used(&inner), out);
-        cel__buf_fini(&inner);
-        return r;
+        cel__members_init(&object, out);
+        if (request->asked)
+                cel__put_members_of(&object, request->asked);
+        else
+                put_asked(&object, request);
+        if (request->msg_id) {
+                if (request->monitor_s > 0)
+                        cel__digits((uint64_t)request->monitor_s, timeout);
+                cel__put_member_string(&object, "_msg_id", request->msg_id);
+                cel__put_member_string(&object, "_reply_q", request->reply_queue);
+                cel__put_member(&object, "_timeout", NULL, timeout);
+        }
+        cel__put_member_string(&object, "_unique_id", request->unique_id);
+        cel__put_context(&object, request->context);
+        return cel__members_finish(&object, 2, out);
 }
 
 /* --- Contexts --------------------------------------------------------------------------------- */
