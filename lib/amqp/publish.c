@@ -391,7 +391,7 @@ static int explain_unsent(cel_ctx *ctx, cel__amqp *amqp, const cel_message *mess
 static int publish_once(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *message, unsigned flags)
 {
         cel__amqp *amqp = channel->amqp;
-        char why[ERROR_TEXT_BYTES] = "";
+        char why[ERROR_TEXT_BYTES];
         cel__wait wait;
         confirm c = {.wait = &wait,
                      .why = why,
@@ -400,6 +400,7 @@ static int publish_once(cel_ctx *ctx, cel__amqp_channel *channel, const cel_mess
                      .call = flags & CEL__AMQP_PUBLISH_CALL,
                      .later = flags & CEL__AMQP_CONFIRM_LATER};
 
+        *why = '\0'; /* to clear all of it showed in the profile */
         pthread_mutex_lock(&amqp->mutex);
         int r = await_turn_locked(ctx, channel, c.call);
         if (r >= 0) {
@@ -416,7 +417,7 @@ static int publish_once(cel_ctx *ctx, cel__amqp_channel *channel, const cel_mess
         if (c.tag)
                 leave_confirm_locked(channel, &c);
         pthread_mutex_unlock(&amqp->mutex);
-        return explain_sent(ctx, amqp, message, r, why);
+        return r == 0 ? 0 : explain_sent(ctx, amqp, message, r, why);
 }
 
 int cel__amqp_publish(cel_ctx *ctx, cel__amqp_channel *channel, const cel_message *message, unsigned flags)
