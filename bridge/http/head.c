@@ -117,7 +117,7 @@ static int read_request_line(char *line, bridge_http_head *head, const char **re
                 return refuse_head(ret_why, "the first line does not begin with a method and a space");
         *target++ = '\0';
         char *version = target + strcspn(target, " \t");
-        target = cut_host(target, version, head);
+        target = *target == '/' ? target : cut_host(target, version, head);
         if (*target != '/')
                 return refuse_head(ret_why, "the target does not begin with /, and is no URL");
         if (strcmp(version, " HTTP/1.1") != 0 && strcmp(version, " HTTP/1.0") != 0)
