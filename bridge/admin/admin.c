@@ -463,15 +463,8 @@ struct bridge_admin_server {
 static void refuse_request(bridge_http_answer *answer, int status, const char *why)
 {
         answer->status = status;
-        bridge_text_puts(&answer->fields, "Content-Type: text/plain\r\n");
+        answer->type = "text/plain";
         bridge_text_printf(&answer->body, "%s\n", why);
-}
-
-static bool decode_argument(char *text)
-{
-        for (char *plus = text; (plus = strchr(plus, '+'));)
-                *plus = ' ';
-        return bridge_percent_decode(text);
 }
 
 /* Read the part behind the `?`. Returns false if it is encoded wrongly. */
@@ -483,32 +476,16 @@ static bool read_query(char *text, bridge_routes_query *ret_query)
                      {"state", &ret_query->state},
                      {"sort", &ret_query->sort},
                      {"limit", &ret_query->limit}};
-        char *name;
+        char *name, *value;
 
-        while ((name = strsep(&text, "&"))) {
-                char *value = strchr(name, '=');
-
-                if (value)
-                        *value++ = '\0';
-                if (!decode_argument(name) || (value && !decode_argument(value)))
+        while (text) {
+                if (!bridge_http_query_next(&text, &name, &value))
                         return false;
                 for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++)
                         if (strcmp(name, known[i].name) == 0 && !*known[i].value)
                                 *known[i].value = value;
         }
         return true;
-}
-
-static void put_fields(bridge_text *fields, const bridge_admin_answer *answer)
-{
-        bridge_text_printf(fields, "Content-Type: %s\r\n", answer->type);
-        bridge_text_puts(
-                fields,
-                "Cache-Control: no-store\r\n"
-                "X-Content-Type-Options: nosniff\r\n"
-                "Content-Security-Policy: default-src 'self'; img-src data:; frame-ancestors 'none'\r\n");
-        if (answer->allow)
-                bridge_text_printf(fields, "Allow: %s\r\n", answer->allow);
 }
 
 static void handle_request(cel_ctx *ctx, const bridge_admin_server *server, bridge_http_request *request)
@@ -534,7 +511,9 @@ static void handle_request(cel_ctx *ctx, const bridge_admin_server *server, brid
                 bridge_admin_handle(ctx, server->watch, &asked, &said);
                 answer->status = said.status;
                 answer->body = said.body;
-                put_fields(&answer->fields, &said);
+                answer->type = said.type;
+                if (said.allow)
+                        bridge_text_printf(&answer->fields, "Allow: %s\r\n", said.allow);
         }
         bridge_text_fini(&body);
 }
@@ -562,12 +541,17 @@ static int listen_at(cel_ctx *ctx, const bridge_admin_address *address, cel_list
 
 static int start_server(cel_ctx *ctx, bridge_admin_server *server, const char *where)
 {
-        const bridge_http_options options = {.name = server->probes_only ? "probes" : "admin",
-                                             .on_request = answer_request,
-                                             .arg = server,
-                                             .connections_max = CONNECTIONS_MAX,
-                                             .silence_ms = SILENCE_MS_MAX,
-                                             .body_ms = SILENCE_MS_MAX};
+        const bridge_http_options options = {
+                .name = server->probes_only ? "probes" : "admin",
+                .fields =
+                        "Cache-Control: no-store\r\n"
+                        "X-Content-Type-Options: nosniff\r\n"
+                        "Content-Security-Policy: default-src 'self'; img-src data:; frame-ancestors 'none'\r\n",
+                .on_request = answer_request,
+                .arg = server,
+                .connections_max = CONNECTIONS_MAX,
+                .silence_ms = SILENCE_MS_MAX,
+                .body_ms = SILENCE_MS_MAX};
         bridge_admin_address address = {0};
         cel_listener *listener = NULL;
         char place[BRIDGE_ADMIN_PLACE_BYTES];
