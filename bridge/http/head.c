@@ -156,8 +156,9 @@ static int read_field(char *line, bridge_http_head *head, const char **ret_why)
         while (end > value && (end[-1] == ' ' || end[-1] == '\t'))
                 end--;
         *end = '\0';
+        const char *meant = head->host && strcasecmp(line, "Host") == 0 ? head->host : value;
         head->fields[head->fields_n++] = (bridge_http_field){(uint16_t)(line - head->method), (uint16_t)n,
-                                                             (uint16_t)(value - head->method)};
+                                                             (uint16_t)(meant - head->method)};
         return 0;
 }
 
@@ -202,8 +203,6 @@ static int read_framing(bridge_http_head *head, const char **ret_why)
 
                 if (is_named(head, i, "Host")) {
                         hosts++;
-                        if (head->host)
-                                head->fields[i].value_at = (uint16_t)(head->host - head->method);
                 } else if (is_named(head, i, "Content-Length")) {
                         size_t n = strspn(value, "0123456789");
 
