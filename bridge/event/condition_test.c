@@ -4,6 +4,7 @@
 #include "test.h"
 
 #include <celadon/error.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* An event to ask about. */
@@ -261,4 +262,23 @@ TEST(the_worst_pattern_is_matched_on_a_tasks_stack_and_in_short)
         CHECK_RESULT(task, 0);
         world_fini(&w);
         fixture_free(&f);
+}
+
+static void *allocate_nothing(size_t bytes)
+{
+        (void)bytes;
+        return NULL;
+}
+
+/* An event that does not match is deleted. */
+TEST(a_lack_of_memory_is_an_error_and_not_a_field_that_is_missing)
+{
+        world w;
+
+        world_init(&w);
+        json_set_alloc_funcs(allocate_nothing, free);
+        int r = holds(&w, "json:/n lt 100");
+        json_set_alloc_funcs(malloc, free);
+        CHECK_INT(r, CEL_ENOMEM);
+        world_fini(&w);
 }

@@ -137,11 +137,11 @@ static const char *name_value(bridge_field_kind kind, const bridge_event *event)
         return NULL;
 }
 
-/* Numbers and truth values as JSON writes them; strings without quotes. */
-static void take_json(const json_t *json, bridge_value *value)
+/* Numbers and truth values as JSON writes them; strings without quotes. jansson needs memory even to write a number. */
+static int take_json(const json_t *json, bridge_value *value)
 {
         if (!json || json_is_null(json))
-                return;
+                return 0;
         value->json = json;
         if (json_is_string(json)) {
                 value->text = json_string_value(json);
@@ -149,13 +149,14 @@ static void take_json(const json_t *json, bridge_value *value)
         } else if (!json_is_object(json) && !json_is_array(json)) {
                 size_t n = json_dumpb(json, value->number, sizeof(value->number) - 1, JSON_ENCODE_ANY);
 
-                if (n > 0 && n < sizeof(value->number)) {
-                        value->number[n] = '\0';
-                        bridge_json_shorten(value->number);
-                        value->text = value->number;
-                        value->bytes = strlen(value->number);
-                }
+                if (n == 0 || n >= sizeof(value->number))
+                        return CEL_ENOMEM;
+                value->number[n] = '\0';
+                bridge_json_shorten(value->number);
+                value->text = value->number;
+                value->bytes = strlen(value->number);
         }
+        return 0;
 }
 
 /* The name that a header has, if it differs by case only. AMQP tells such names apart, people and HTTP do not. */
@@ -181,7 +182,7 @@ static int get_header(const cel_headers *headers, const char *name, bridge_value
         }
         if (r == CEL_ENOSUPPORT) {
                 r = cel_headers_get_json(headers, name, &value->owned);
-                take_json(value->owned, value);
+                r = r < 0 ? r : take_json(value->owned, value);
         } else if (r >= 0) {
                 value->text = value->copy;
                 value->bytes = strlen(value->copy);
@@ -203,7 +204,7 @@ static int get_enclosed(const bridge_field *field, const bridge_event *event, br
                 const cel_notification *n = cel_decoded_notification_get(enclosed->decoded);
 
                 value->owned = json_incref(bridge_pointer_get(&field->pointer, n->message));
-                take_json(value->owned, value);
+                r = take_json(value->owned, value);
                 value->source = enclosed == &own ? NULL : n->text;
                 value->source_n = enclosed == &own ? 0 : n->text_bytes;
         }
@@ -227,9 +228,10 @@ int bridge_field_get(const bridge_field *field, const bridge_event *event, bridg
         if (field->kind == BRIDGE_FIELD_JSON) {
                 int r = cel_notification_parse(event->notification, &message);
 
+                if (r >= 0)
+                        r = take_json(bridge_pointer_get(&field->pointer, message), ret_value);
                 if (r < 0)
                         return r;
-                take_json(bridge_pointer_get(&field->pointer, message), ret_value);
                 ret_value->source = bridge_event_text(event, &ret_value->source_n);
                 return get_enclosed(field, event, ret_value);
         } else if (field->kind == BRIDGE_FIELD_HEADER) {
