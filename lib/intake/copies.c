@@ -10,7 +10,10 @@
  *
  * While a handler still has a message whose delivery was lost, a copy takes the place of that delivery, and is not handled beside it. Without
  * a `_unique_id`, a listener takes any message that says the same for the copy: whichever of them it is, each one that is acknowledged was handled. With
- * an order, all that followed has to be handled again behind it, so nothing counts as a copy there. */
+ * an order, all that followed has to be handled again behind it, so nothing counts as a copy there.
+ *
+ * A message with the same id and other properties was published anew, as a parked event is. It may be the only one that the bus still has, and
+ * the handler may be about to acknowledge its own for that very one. So it is handled by itself. */
 #include "base/hash.h"
 #include "intake/intake.h"
 #include "wire/headers.h"
@@ -51,15 +54,14 @@ static uint64_t hash_properties(const cel_message *m)
         return hash;
 }
 
-static bool say_the_same(const cel__arrival *a, const cel__arrival *b)
+static bool have_the_same_content(const cel__arrival *a, const cel__arrival *b)
 {
         const cel_message *m = a->delivery.message, *n = b->delivery.message;
 
         if (*a->id || *b->id)
                 return strcmp(a->id, b->id) == 0;
         return a->intake->compares_contents && m->body_bytes == n->body_bytes &&
-               (m->body_bytes == 0 || memcmp(m->body, n->body, m->body_bytes) == 0) &&
-               hash_properties(m) == hash_properties(n);
+               (m->body_bytes == 0 || memcmp(m->body, n->body, m->body_bytes) == 0);
 }
 
 /* The running messages that may be the same. Most messages never come again, so this is to cost little. */
@@ -80,17 +82,21 @@ void cel__arrival_begin(cel__arrival *arrival)
 
 bool cel__arrival_replaces_lost(cel__arrival *copy)
 {
-        if (!copy->delivery.message->redelivered)
+        if (!copy->delivery.message->redelivered && !*copy->id)
                 return false;
         cel__list_for_each (node, running_like(copy)) {
                 cel__arrival *running = cel__container(node, cel__arrival, running_node);
                 cel__ticket lost = running->delivery.ticket;
 
-                if (copy->intake->driver->is_stale(&running->delivery) && say_the_same(running, copy)) {
+                if (!copy->intake->driver->is_stale(&running->delivery) ||
+                    !have_the_same_content(running, copy))
+                        continue;
+                if (hash_properties(running->delivery.message) == hash_properties(copy->delivery.message)) {
                         running->delivery.ticket = copy->delivery.ticket;
                         copy->delivery.ticket = lost;
                         return true;
                 }
+                cel__arrival_forget(copy);
         }
         return false;
 }

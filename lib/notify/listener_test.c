@@ -213,6 +213,25 @@ TEST(a_copy_that_comes_after_a_reconnect_is_not_begun_while_the_first_is_handled
         world_fini(&w);
 }
 
+/* The handler has parked it, and waits for the confirmation: then it acknowledges what it has. */
+TEST(a_parked_copy_does_not_take_the_place_of_its_lost_original)
+{
+        world w;
+
+        world_init(&w, 4);
+        deliver(&w, "one", false);
+        w.incarnation++;
+        cel_message parked = w.messages[0];
+        parked.exchange = "ladder";
+        parked.redelivered = true;
+        deliver_message(&w, &parked);
+        CHECK_STR(w.settled, "--");
+        CHECK_INT(w.handled, 2);
+        open_gate(&w);
+        CHECK_STR(w.settled, "/a");
+        world_fini(&w);
+}
+
 TEST(a_handler_that_gives_back_after_a_reconnect_gives_back_the_copy)
 {
         world w;

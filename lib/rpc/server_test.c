@@ -416,6 +416,23 @@ TEST(a_copy_that_comes_while_the_first_is_handled_is_settled_with_it)
         world_fini(&w);
 }
 
+/* Another server had the request meanwhile, and has put it back at the end of the queue. */
+TEST(a_new_message_with_the_id_of_one_whose_delivery_was_lost_stays_unacknowledged)
+{
+        world w;
+
+        world_init(&w);
+        w.endpoints[0].ack_late = true;
+        world_start(&w);
+        world_ask(&w, "slow", CALL ", \"_unique_id\": \"u1\"");
+        w.bus.incarnation++;
+        unsigned copy = world_ask(&w, "slow", CALL ", \"_unique_id\": \"u1\"");
+        CHECK_INT(w.bus.settled[copy], '-');
+        world_open_gate(&w);
+        CHECK_INT(w.bus.settled[copy], 'a');
+        world_fini(&w);
+}
+
 /* Longer than ids are remembered for. */
 TEST(a_copy_of_a_request_that_is_handled_for_long_is_settled_with_it)
 {
