@@ -214,6 +214,14 @@ static int have_needs(cel_ctx *ctx, bridge_inlet *inlet)
         return r < 0 ? name_route_in_error(ctx, inlet, r) : 0;
 }
 
+/* Wait before try number `n`. Returns false when the source ends. */
+static bool await_turn(cel_ctx *ctx, const bridge_source *source, unsigned n)
+{
+        CEL_WITHIN_MS(ctx, bridge_wait_ms(RETRY_MS_BASE, RETRY_MS_CAP, n, cel__random()));
+
+        return cel_await(ctx, source->stop, NULL) == CEL_ETIMEDOUT;
+}
+
 /* With an order, a lost connection is judged by that. What is in the route's own queue is persistent. */
 static int learn_what_outlasts(cel_ctx *ctx, bridge_inlet *inlet)
 {
@@ -246,7 +254,10 @@ static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
         if (source->route ? source->route->shut > 0
                           : source->sharers && source->sharers->resting == source->sharers->n)
                 bridge_source_pause(source, true); /* events may have come before, and opened a breaker */
-        r = learn_what_outlasts(ctx, inlet);
+        unsigned tries = 0;
+        do /* a close would wait for events that cannot go yet */
+                r = learn_what_outlasts(ctx, inlet);
+        while (r == CEL_ENOMEM && await_turn(ctx, source, ++tries));
         if (r < 0) {
                 r = name_route_in_error(ctx, inlet, r);
                 if (r != CEL_ECANCELED) /* else the source ends, and closes it in its time */
@@ -271,14 +282,6 @@ static int open_first(cel_ctx *ctx, bridge_inlet *inlet, bool alone)
                 return r;
         note_refusal(ctx, inlet, r);
         return 0;
-}
-
-/* Wait before try number `n`. Returns false when the source ends. */
-static bool await_turn(cel_ctx *ctx, const bridge_source *source, unsigned n)
-{
-        CEL_WITHIN_MS(ctx, bridge_wait_ms(RETRY_MS_BASE, RETRY_MS_CAP, n, cel__random()));
-
-        return cel_await(ctx, source->stop, NULL) == CEL_ETIMEDOUT;
 }
 
 static void note_opened(bridge_inlet *inlet)
