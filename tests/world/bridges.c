@@ -100,6 +100,9 @@ static void tell_log(cel_log_level level, const char *line, void *unused)
         (void)level, (void)unused;
         if (strstr(line, "BRIDGE-READY"))
                 bridge->ready_ms = world_now_ms();
+        if (strstr(line, "BRIDGE-FAILED") &&
+            bridge->ready_ms == world_now_ms()) /* in the last step of its start */
+                bridge->ready_ms = INT64_MAX;
         if (!bridge->is_killed)
                 tell(bridge->party.name, "%s", line + strcspn(line, " ") + 1);
 }

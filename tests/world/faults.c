@@ -341,6 +341,9 @@ int faults_strike(cel_ctx *ctx, void *unused)
         while (!(sim.plan.faults >> bit & 1));
         const struct kind *kind = &kinds[bit < KINDS ? bit : draw_below(&f.dice, KINDS)];
 
+        if (sim.plan.is_short && bit % 2)
+                while (kind->strike != fail_allocation)
+                        kind = &kinds[draw_below(&f.dice, KINDS)];
         while (sim.plan.is_gentle && kind->strike != stop_bridge && kind->strike != reload_bridge)
                 kind = &kinds[draw_below(&f.dice, KINDS)];
         f.ms = 1 + (toss(&f) ? draw_up_to(&f.dice, LASTS_MS_MAX) : draw_below(&f.dice, LASTS_MS_MAX));

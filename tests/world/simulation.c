@@ -6,7 +6,9 @@
 #include <dirent.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
+#include <uv.h>
 
 enum {
         CALM_MS_MAX = 60 * 1000, /* between two faults */
@@ -145,9 +147,19 @@ static int count_descriptors(void)
         return n;
 }
 
+/* libuv aborts when its table of descriptors cannot grow, which no program can help. */
+static void *reallocate_surely(void *old, size_t bytes)
+{
+        void *memory = realloc(old, bytes);
+
+        return memory ? memory : realloc(old, bytes);
+}
+
 totals simulation_run(uint64_t seed)
 {
         cel_runtime *first;
+
+        uv_replace_allocator(malloc, reallocate_surely, calloc, free);
 
         cel_assert(cel_runtime_new(&(cel_runtime_options){.watchdog_ms = CEL_WATCHDOG_OFF}, &first) >= 0);
         cel_runtime_free(first); /* libuv has made what it keeps for good */
