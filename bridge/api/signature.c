@@ -27,10 +27,10 @@ struct bridge_signing_key {
 static EVP_MAC_CTX *make_context(const char *digest, const unsigned char *bytes, size_t n)
 {
         char name[16];
+
+        snprintf(name, sizeof(name), "%s", digest); /* first: the parameter takes its length */
         OSSL_PARAM params[] = {OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, name, 0),
                                OSSL_PARAM_construct_end()};
-
-        snprintf(name, sizeof(name), "%s", digest);
         EVP_MAC *mac = EVP_MAC_fetch(NULL, "HMAC", NULL);
         EVP_MAC_CTX *context = mac ? EVP_MAC_CTX_new(mac) : NULL;
 
