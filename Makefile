@@ -77,7 +77,7 @@ test-arm64: ## unit tests of the runtime and the codecs on an emulated 64-bit AR
 	@tools/setup build test arm64
 	@tools/test-arm64
 
-test-openstack: ## Celadon in a small, real OpenStack; the first time it installs that, for a quarter of an hour
+test-openstack: ## Celadon in a small, real OpenStack, 2025.1 or RELEASE=newest; the first time it installs that, for a quarter of an hour
 	@tools/setup build test openstack
 	@$(MAKE) --no-print-directory all
 	@tools/openstack /usr/bin/python3 -m pytest -q tests/openstack
@@ -104,7 +104,7 @@ demo: ## a small cloud on one machine; TRANSPORT=rabbit://… has it on your bro
 	@$(MAKE) --no-print-directory all WANTED='celadon examples/compute-agent'
 	@tools/demo $(if $(TRANSPORT),'$(TRANSPORT)')
 
-demo-deaf: ## how services of OpenStack go deaf, and one on our driver comes back by itself
+demo-deaf: ## what a stop, a reload and a forgotten queue cost a service of OpenStack, on its own driver and on ours
 	@tools/setup build deaf
 	@$(MAKE) --no-print-directory all WANTED=installed
 	@tools/demo-deaf

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A small OpenStack: Debian 13's keystone, placement, glance, neutron and nova, the last with a hypervisor that only pretends.
+"""A small OpenStack: Debian's keystone, placement, glance, neutron and nova, the last with a hypervisor that only pretends.
 
     with Cloud(bus.url()) as cloud:
         cloud.start(*SERVICES)
@@ -27,6 +27,13 @@ SERVICES = {
     'nova-compute': (['nova-compute'], 'Starting compute'),
     'nova-api': (['nova-api'], 'wsgi starting up'),
 }
+if settings.IS_NEWEST:  # APIs have no servers of their own any more, and neutron has two programs
+    SERVICES |= {
+        'glance': ([*UWSGI, '--http-socket', ':9292', '--module', 'glance.wsgi.api'], 'spawned uWSGI worker'),
+        'neutron': ([*UWSGI, '--http-socket', ':9696', '--module', 'neutron.wsgi.api', '--set', 'start-time=1'], 'spawned uWSGI worker'),
+        'neutron-rpc-server': (['neutron-rpc-server'], 'Selected multiprocessing start method'),
+        'nova-api': ([*UWSGI, '--http-socket', ':8774', '--module', 'nova.wsgi.osapi_compute'], 'spawned uWSGI worker'),
+    }
 
 # Somebody tells of each of these: keystone, glance, neutron, and nova.
 THINGS = ['project create {0}',

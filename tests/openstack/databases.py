@@ -34,8 +34,9 @@ FILL = {
 def start(folder, *layers):
     """A root with its database server running; `folder` gets what it writes."""
     root = Root(folder, [*layers, PACKAGES], {f'OS_{name.upper()}': value for name, value in settings.ADMINISTRATOR.items()})
-    root.run('install', '--directory', '--owner=mysql', '/run/mysqld')
-    log = root.start('mariadb', ['mariadbd', '--user=mysql', '--skip-grant-tables', '--skip-networking'])
+    root.run('install', '--directory', '--owner=mysql', settings.SOCKET_FOLDER)
+    log = root.start('mariadb', ['mariadbd', '--user=mysql', '--skip-grant-tables', '--skip-networking',
+                                 '--innodb-snapshot-isolation=OFF'])  # else keystone refuses one of two logins that come at once
     log.first(lambda line: 'ready for connections' in line, seconds=START_S, what='its start')
     return root
 
@@ -55,11 +56,11 @@ def _fill(folder):
 def layer():
     """The layer's folder. It is made anew when this file, the settings or the packages are others."""
     source = b''.join(pathlib.Path(file).read_bytes() for file in (settings.__file__, __file__, PACKAGES / 'var/lib/dpkg/status'))
-    made = PACKAGES.with_name(f'openstack-{hashlib.sha256(source).hexdigest()[:12]}')
-    with open(PACKAGES.with_name('openstack.lock'), 'w', encoding='utf-8') as lock:
+    made = PACKAGES.with_name(f'{PACKAGES.name}-{hashlib.sha256(source).hexdigest()[:12]}')
+    with open(PACKAGES.with_suffix('.lock'), 'w', encoding='utf-8') as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not made.exists():
-            for old in PACKAGES.parent.glob('openstack-*'):
+            for old in PACKAGES.parent.glob(f'{PACKAGES.name}-*'):
                 shutil.rmtree(old)
             folder = made.with_suffix('.new')
             folder.mkdir()

@@ -47,6 +47,10 @@ class Root:
         process.follow(program.stdout, lambda line: log.close() if line is None else log.append(line))
         return log
 
+    def send(self, name, number):
+        """Send a signal to a program."""
+        self._programs[name].send_signal(number)
+
     def stop(self, name):
         process.end(self._programs.pop(name), signal.SIGTERM, PATIENCE_S)
 

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the services of the small OpenStack are told; all else is as Debian's packages have it."""
 
+import os
+
+IS_NEWEST = os.environ.get('RELEASE') == 'newest'  # else 2025.1; see tools/openstack
 PASSWORD = 'secret'
 
 # What one needs to act as the cloud's administrator.
@@ -17,10 +20,11 @@ CATALOG = "insert into region (id, description, extra) values ('RegionOne', '', 
     for kind, address in ENDPOINTS.items())
 
 DATABASES = 'keystone', 'placement', 'glance', 'neutron', 'nova', 'nova_api', 'nova_cell0'
+SOCKET_FOLDER = '/run/mariadbd' if IS_NEWEST else '/run/mysqld'  # of their server
 
 
 def _database(name):
-    return {'connection': f'mysql+pymysql://root@localhost/{name}?unix_socket=/run/mysqld/mysqld.sock'}
+    return {'connection': f'mysql+pymysql://root@localhost/{name}?unix_socket={SOCKET_FOLDER}/mysqld.sock'}
 
 
 SERVICES = {
@@ -42,7 +46,7 @@ SERVICES = {
         'DEFAULT': {'core_plugin': 'ml2', 'service_plugins': 'router', 'api_workers': 1, 'rpc_workers': 1,
                     'notify_nova_on_port_status_changes': False, 'notify_nova_on_port_data_changes': False},
         'database': _database('neutron'),
-        'keystone_authtoken': AUTH,
+        'keystone_authtoken': {**AUTH, 'service_token_roles': 'admin'},  # the newest nova asks as a service, and is the administrator here
         'ml2': {'type_drivers': 'local', 'tenant_network_types': 'local', 'mechanism_drivers': 'openvswitch'},
     },
     'nova': {

@@ -3,11 +3,16 @@
 
 import re
 import shutil
-import subprocess
+import signal
+import socket
 from pathlib import Path
 
-from cloud import SERVICES, THINGS, Cloud
-from parts import program
+import pytest
+
+from cloud import SERVICES, START_S, THINGS, Cloud
+from parts import poll, program
+from parts.python_service import driver_libraries
+from settings import IS_NEWEST
 
 DRIVER = Path(program()).parent / 'python'
 PAGE = Path(__file__).parents[2] / 'docs/OPENSTACK.md'
@@ -16,8 +21,7 @@ PAGE = Path(__file__).parents[2] / 'docs/OPENSTACK.md'
 def install(root):
     """Put the driver there, with the libraries that it needs beside the packages."""
     known = root.run('ldconfig', '-p')
-    needed = subprocess.run(['ldd', DRIVER / 'celadon/_core.abi3.so'], stdout=subprocess.PIPE, text=True, check=True).stdout
-    for name, path in re.findall(r'(\S+) => (/\S+)', needed):
+    for name, path in driver_libraries().items():
         if name not in known:
             shutil.copy(path, root.path / 'usr/lib')
     shutil.copytree(DRIVER, root.path / 'usr/lib/python3/dist-packages', ignore=shutil.ignore_patterns('*.p'), dirs_exist_ok=True)
@@ -47,3 +51,31 @@ def test_one_service_is_switched_and_back_as_the_manual_says(bus):
             cloud.start('nova-compute')
             cloud.make(name, THINGS)
             assert any('TRANSPORT-UP' in line for line in cloud.root.logs['nova-compute'].items()) == is_ours
+
+
+def test_neutron_tells_agents_that_are_not_there_and_the_broker_is_hardly_asked(bus):
+    """It tells of each network by a fanout cast. The broker logs an error whenever it is asked for an exchange that is missing."""
+    networks = 20
+    with Cloud(f'celadon+{bus.url()}') as cloud:
+        install(cloud.root)
+        cloud.start('keystone', 'neutron')
+        cloud.client(*(f'network create {number}' for number in range(networks)))
+        asked = re.findall(rf"no exchange 'neutron-vo-Network-[\d.]+_fanout' in vhost '{bus.name}'", bus.broker.log())
+        assert 0 < len(asked) < networks / 2
+
+
+@pytest.mark.skipif(not IS_NEWEST, reason='nova-compute of 2025.1 runs on eventlet')
+def test_nova_compute_says_that_a_sighup_has_left_it_deaf_and_a_restart_finds_what_waits(bus):
+    with Cloud(f'celadon+{bus.url()}') as cloud:
+        install(cloud.root)
+        cloud.start(*SERVICES)
+        cloud.make('first', THINGS)
+        queue = f'compute.{socket.gethostname()}'
+        cloud.root.send('nova-compute', signal.SIGHUP)
+        cloud.root.logs['nova-compute'].first(lambda line: 'the executor of a server has ended' in line, what='that it is deaf')
+        poll(lambda: bus.queue(queue).consumers == 0, 'the end of its consumer')
+        cloud.client('server stop first')
+        poll(lambda: bus.queue(queue).ready == 1, 'a request that waits')
+        cloud.root.stop('nova-compute')
+        cloud.start('nova-compute')
+        poll(lambda: 'SHUTOFF' in cloud.client('server show first'), 'a server that has stopped', START_S)
