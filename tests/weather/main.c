@@ -47,6 +47,7 @@ static const struct {
         {"fails-20%-by-chance", "bursts"},
         {"*-deployed", "steady"},
         {"ends-idle", "steady"},
+        {"pair-6", "steady"},    /* outages while there is a limit */
         {"pair-63", "bursts-1"}, /* an outage that begins with a 401 on a quiet route */
         {"pair-70", "order"},    /* a limit, with 403, after an outage */
 };
