@@ -127,7 +127,8 @@ def test_retries_are_a_fifth_of_all_requests_at_most(bus, api, start_bridge):
     works = api.answered.first(lambda request: request.key == 'id-60').arrived
     api.answered.wait_for(91)  # first attempts, and thirty retries
     time.sleep(1)  # in which there could be many more
-    retries = [request.arrived for request in api.requests.items() if request.arrived > works][1:]  # the first may have been on its way
+    again = [request for request in api.requests.items() if request.headers['x-celadon-attempt'] != '1']  # first attempts may come late, too
+    retries = [request.arrived for request in again if request.arrived > works][1:]  # the first may have been on its way
     for number, arrived in enumerate(retries, 1):
         assert number <= 30 * (1 + (arrived - works) // 9), number
     api.respond = lambda request: 200
