@@ -16,6 +16,7 @@ from parts.waiting import poll
 
 PAGE = 'docs/OPENSTACK.md'
 SERVERS = re.compile(r'^\| (?:nova|neutron) \| `(\w+)` \| .* \| (.*) \|$', re.MULTILINE)  # the row of a service whose RPC servers run here
+TOKEN = re.compile(r'"auth_token": "gAAAA[^"]*"')  # as keystone makes them
 
 
 def theirs(bus):
@@ -24,8 +25,8 @@ def theirs(bus):
 
 
 def sent(bus):
-    """What services have told since somebody asked last."""
-    return [json.loads(message.body)['oslo.message'].encode() for message in bus.empty('recorded')
+    """What services have told since somebody asked last, as an API is to get it: the bridge leaves out a token, which the newest nova has in a payload."""
+    return [TOKEN.sub('"auth_token": null', json.loads(message.body)['oslo.message']).encode() for message in bus.empty('recorded')
             if re.fullmatch(r'(versioned_)?notifications\.\w+', message.headers['routing_keys'][0])]
 
 
