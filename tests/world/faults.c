@@ -341,8 +341,8 @@ int faults_strike(cel_ctx *ctx, void *unused)
         while (!(sim.plan.faults >> bit & 1));
         const struct kind *kind = &kinds[bit < KINDS ? bit : draw_below(&f.dice, KINDS)];
 
-        if (sim.plan.is_short && bit % 2)
-                while (kind->strike != fail_allocation)
+        if ((sim.plan.is_short || sim.plan.is_cold) && bit % 2)
+                while (kind->strike != (sim.plan.is_short ? fail_allocation : freeze_bridge))
                         kind = &kinds[draw_below(&f.dice, KINDS)];
         while (sim.plan.is_gentle && kind->strike != stop_bridge && kind->strike != reload_bridge)
                 kind = &kinds[draw_below(&f.dice, KINDS)];

@@ -98,6 +98,7 @@ void plan_draw(uint64_t seed)
         if (p->source <= FROM_MESSAGES)
                 p->shape = draw_below(dice, p->has_batches ? 2 : sizeof(shapes) / sizeof(shapes[0]));
         p->is_short = draw_below(dice, 4) == 0;
+        p->is_cold = p->is_ordered && !p->is_short && draw_below(dice, 2);
         tell("plan",
              "%s%s%s%s; events: %u, routes: %u, bridges: %u, concurrency: %u, heartbeat: %u s, hold_max: %u s",
              sources[p->source].name, p->is_quorum ? ", quorum" : "", p->is_ordered ? ", with an order" : "",
