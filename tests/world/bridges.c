@@ -11,6 +11,7 @@
 #include "bridge/bridge.h"
 #include "rt/task.h"
 
+#include <netdb.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -50,6 +51,10 @@ int __wrap_cel_offload(cel_ctx *ctx, cel_pool *pool, int (*fn)(void *arg), void 
                        void (*free_arg)(void *arg), int *ret_result);
 int __wrap_cel_signal_wait(cel_ctx *ctx, cel_signal_watch *watch);
 int __wrap_cel_tcp_listen(cel_ctx *ctx, const char *host, uint16_t port, cel_listener **ret_listener);
+int __real_getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **ret_list);
+int __wrap_getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **ret_list);
 pid_t __wrap_getpid(void);
 int __wrap_gethostname(char *name, size_t bytes);
 
@@ -79,6 +84,15 @@ int __wrap_cel_tcp_listen(cel_ctx *ctx, const char *host, uint16_t port, cel_lis
 {
         (void)host, (void)port;
         return cel_unix_listen(ctx, working_bridge()->socket, ret_listener);
+}
+
+/* After a failure the library would ask again on a thread, whose time is not the world's. */
+int __wrap_getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
+                       struct addrinfo **ret_list)
+{
+        return __real_getaddrinfo(host, service, hints, ret_list) == 0
+                       ? 0
+                       : __real_getaddrinfo(host, service, hints, ret_list);
 }
 
 pid_t __wrap_getpid(void)
