@@ -145,7 +145,8 @@ void broker_begin(broker *b)
         cel_assert(store_begin(&b->vhost.store, now_ms(b)) >= 0);
 }
 
-int broker_commit(broker *b)
+/* Errors: as store_end(), when the store is full. */
+static int try_commit(broker *b)
 {
         store *s = &b->vhost.store;
         int r = store_end(s, 0);
@@ -161,6 +162,11 @@ int broker_commit(broker *b)
         return r;
 }
 
+void broker_commit(broker *b)
+{
+        cel_assert(try_commit(b) >= 0);
+}
+
 int broker_expire(cel_ctx *ctx, void *arg)
 {
         broker *b = arg;
@@ -168,7 +174,8 @@ int broker_expire(cel_ctx *ctx, void *arg)
 
         while (r != CEL_ECANCELED) {
                 broker_begin(b);
-                cel_assert(store_sweep(&b->vhost.store) >= 0 && broker_commit(b) >= 0);
+                cel_assert(store_sweep(&b->vhost.store) >= 0);
+                broker_commit(b);
                 b->sweep_ms = b->vhost.store.due_ms;
                 cel_event_clear(b->sooner);
                 CEL_WITHIN_MS(ctx, b->sweep_ms == STORE_NEVER ? INT64_MAX : b->sweep_ms - now_ms(b));
@@ -550,7 +557,7 @@ static void store_message(channel *ch, cel_message *message)
             !vhost_refuse(&b->vhost, AMQP_PRECONDITION_FAILED,
                           "PRECONDITION_FAILED - invalid expiration '%s'", message->expiration))
                 close_over(c, ch, AMQP_BASIC_PUBLISH_METHOD);
-        bool is_stored = broker_commit(b) >= 0 && r != CEL_ENACK;
+        bool is_stored = try_commit(b) >= 0 && r != CEL_ENACK;
 
         limit_store(b, false);
         if (r == CEL_EUNROUTABLE)
@@ -601,7 +608,7 @@ static void take_frame(connection *c, const cel__frame *frame)
         broker_begin(c->broker);
         if (!answer_method(c, frame->channel, ch, id, method))
                 close_over(c, ch, id);
-        cel_assert(broker_commit(c->broker) >= 0);
+        broker_commit(c->broker);
         empty_amqp_pool(&pool);
 }
 
@@ -691,7 +698,7 @@ void broker_serve(cel_ctx *ctx, broker *b, cel_stream *stream, void *peer)
                 r = read_on(ctx, &c);
         broker_begin(b);
         free_channels(&c);
-        cel_assert(broker_commit(b) >= 0);
+        broker_commit(b);
         cel__list_remove(&c.node);
         cel_event_set(c.has_output);
         if (r < 0)
@@ -733,7 +740,7 @@ void broker_crash(broker *b)
                 cel_stream_close(c->stream);
         }
         vhost_lose_transient(&b->vhost);
-        cel_assert(broker_commit(b) >= 0);
+        broker_commit(b);
 }
 
 void broker_set_alarm(broker *b, bool has_alarm)
@@ -757,7 +764,7 @@ void broker_delete_queue(broker *b, const char *queue)
 {
         broker_begin(b);
         delete_queue(b, queue);
-        cel_assert(broker_commit(b) >= 0);
+        broker_commit(b);
 }
 
 void broker_forget_consumers(broker *b, const char *queue)
@@ -766,7 +773,7 @@ void broker_forget_consumers(broker *b, const char *queue)
         cel__list_for_each (node, &b->consumers)
                 if (strcmp(cel__container(node, consumer, node)->queue_name, queue) == 0)
                         leave_queue(b, cel__container(node, consumer, node));
-        cel_assert(broker_commit(b) >= 0);
+        broker_commit(b);
 }
 
 static channel *find_holder(const broker *b, const char *queue)
@@ -789,5 +796,5 @@ void broker_time_out_consumers(broker *b, const char *queue)
                              ch->number);
                 close_over(ch->connection, ch, 0);
         }
-        cel_assert(broker_commit(b) >= 0);
+        broker_commit(b);
 }

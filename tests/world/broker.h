@@ -46,10 +46,9 @@ int broker_expire(cel_ctx *ctx, void *arg);
 /* Serve one client until its connection ends; then `stream` is closed. */
 void broker_serve(cel_ctx *ctx, broker *b, cel_stream *stream, void *peer);
 
-/* Whoever uses b->vhost himself does so between these two. The second one sends what is to be delivered.
- * Errors: as store_end(). */
+/* Whoever uses b->vhost himself does so between these two. The second one sends what is to be delivered. */
 void broker_begin(broker *b);
-int broker_commit(broker *b);
+void broker_commit(broker *b);
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 

@@ -126,7 +126,7 @@ static void delete_exchange(cel_ctx *ctx, fault *f)
         (void)ctx;
         broker_begin(&sim.broker);
         vhost_delete_exchange(&sim.broker.vhost, f->name);
-        cel_assert(broker_commit(&sim.broker) >= 0);
+        broker_commit(&sim.broker);
 }
 
 /* The bridge takes a queue for dead letters as it is. */
@@ -142,7 +142,7 @@ static void redeclare_dead_letters(cel_ctx *ctx, fault *f)
         broker_begin(&sim.broker);
         vhost_declare_queue(&sim.broker.vhost,
                             &(cel_queue){.name = f->name, .durable = true, .arguments = arguments}, &state);
-        cel_assert(broker_commit(&sim.broker) >= 0);
+        broker_commit(&sim.broker);
 }
 
 static void delete_source(cel_ctx *ctx, fault *f)

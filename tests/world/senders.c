@@ -65,7 +65,7 @@ void senders_declare(bool is_otherwise)
         if (p->source == FROM_BINDING || p->source == FROM_NOTIFICATIONS)
                 vhost_declare_exchange(&sim.broker.vhost, "shop", "topic",
                                        (p->source == FROM_BINDING || p->is_quorum) != is_otherwise, false);
-        cel_assert(broker_commit(&sim.broker) >= 0);
+        broker_commit(&sim.broker);
 }
 
 static void publish_event(unsigned n, const char *body)
@@ -85,7 +85,7 @@ static void publish_event(unsigned n, const char *body)
         int r = store_publish(&sim.broker.vhost.store, &message, true);
 
         tell("service", "publishes " MARK "%s", n, r < 0 ? ", and no queue takes it" : "");
-        cel_assert(broker_commit(&sim.broker) >= 0);
+        broker_commit(&sim.broker);
         if (r >= 0)
                 ledger_note_accepted(n);
 }
