@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/api/follow.h"
 
+#include "bridge/text/text.h"
+
 #include "bridge/yaml/checks.h"
 
 #include <celadon/error.h>
@@ -62,8 +64,7 @@ void bridge_name_origin(const char *url, char *name, size_t name_bytes)
 
         snprintf(name, name_bytes, "%.*s://%.*s:%lu", (int)parts.scheme_n, url, (int)host_n, parts.authority,
                  port);
-        for (char *c = name; *c; c++)
-                *c = (char)tolower((unsigned char)*c);
+        bridge_make_lower(name);
 }
 
 /* Does it begin with a scheme? */

@@ -6,7 +6,6 @@
 
 #include "bridge/api/signature.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,12 +54,6 @@ bool bridge_entry_read_cloudevent(bridge_incoming *in)
         return is_put;
 }
 
-static void make_lower(char *text)
-{
-        for (; *text; text++)
-                *text = (char)tolower((unsigned char)*text);
-}
-
 void bridge_entry_put_attributes(bridge_incoming *in)
 {
         const bridge_http_head *head = &in->request->head;
@@ -74,7 +67,7 @@ void bridge_entry_put_attributes(bridge_incoming *in)
                 char name[BRIDGE_ENTRY_TEXT_BYTES];
 
                 snprintf(name, sizeof(name), "%s", sent);
-                make_lower(name);
+                bridge_make_lower(name);
                 if (value && !bridge_percent_decode(value))
                         bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE,
                                            "%s has a %% without two digits behind it, or %%00", name);

@@ -70,9 +70,14 @@ const char *bridge_route_refusal(const bridge_route *route)
         return refusal || !route->shared_source ? refusal : bridge_source_refusal(route->shared_source);
 }
 
+static const bridge_source *source_of(const bridge_route *route)
+{
+        return route->shared_source ? route->shared_source : &route->source;
+}
+
 bool bridge_route_awaits_owner(const bridge_route *route)
 {
-        const bridge_source *source = route->shared_source ? route->shared_source : &route->source;
+        const bridge_source *source = source_of(route);
 
         for (size_t i = 0; i < source->inlets_n; i++)
                 if (source->inlets[i].awaits_owner)
@@ -82,7 +87,7 @@ bool bridge_route_awaits_owner(const bridge_route *route)
 
 bool bridge_route_is_open(const bridge_route *route)
 {
-        const bridge_source *source = route->shared_source ? route->shared_source : &route->source;
+        const bridge_source *source = source_of(route);
 
         for (size_t i = 0; i < source->inlets_n; i++)
                 if (is_main_inlet(&source->inlets[i]) && !source->inlets[i].refusal)

@@ -288,6 +288,12 @@ bool bridge_is_utf8(const char *text)
         return bytes > 0;
 }
 
+void bridge_make_lower(char *text)
+{
+        for (; *text; text++)
+                *text = (char)tolower((unsigned char)*text);
+}
+
 bool bridge_has_control(const char *bytes, size_t n)
 {
         for (size_t i = 0; i < n; i++)

@@ -68,4 +68,7 @@ bool bridge_is_utf8(const char *text);
 /* Is there a byte below 0x20, or 0x7f? Neither a URL nor a header may hold one, in whatever form. */
 bool bridge_has_control(const char *bytes, size_t n);
 
+/* Turn its capitals into small letters. */
+void bridge_make_lower(char *text);
+
 #endif
