@@ -8,7 +8,7 @@ import pytest
 
 from parts import PATIENCE_S, bridge_config, on_both_buses, route, run_program
 
-AT_ONCE = 700  # more than were once fetched ahead; select() has 1,024 descriptors
+AT_ONCE = 700  # more than were once fetched ahead; a process may have 1,024 descriptors only
 BODY = b'{}'
 
 
@@ -37,6 +37,9 @@ class SlowApi:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._server.close()
+        for waiting in self._waiting:
+            waiting.abort()
+        self._loop.run_until_complete(asyncio.sleep(0))  # in which their descriptors are closed
         self._loop.close()
 
 

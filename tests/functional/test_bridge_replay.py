@@ -2,7 +2,6 @@
 """`celadon bridge replay`: dead letters back to where they came from."""
 
 import json
-import select
 import signal
 import subprocess
 import time
@@ -161,7 +160,7 @@ def test_letters_of_any_size_are_replayed_in_little_memory(bus, bury):
     running = subprocess.Popen([program(), 'bridge', 'replay', '--json', '--rate', '10/s', bridge.config_path], stdout=subprocess.PIPE)
     with running.stdout as output:
         most = 0
-        while not select.select([output], [], [], 0.02)[0]:  # until it tells its totals
+        while not process.wait_readable(output, 0.02):  # until it tells its totals
             most = process.rss_bytes(running.pid, at_most=True)
         told = json.loads(output.read().splitlines()[-1])
     assert running.wait() == 0 and told['replayed'] == 150

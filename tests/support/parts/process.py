@@ -76,13 +76,20 @@ def spawn(argv, owner=None, **options):
     return process
 
 
+def wait_readable(descriptor, seconds):
+    """Returns whether it is. select() would take no descriptor above 1,023."""
+    waiting = select.poll()
+    waiting.register(descriptor, select.POLLIN)
+    return bool(waiting.poll(1000 * seconds))
+
+
 def wait_end(process, seconds):
     """Wait until a process has ended; returns whether it has. It remains to be reaped by process.wait()."""
     if process.returncode is not None:
         return True
     descriptor = os.pidfd_open(process.pid)
     try:
-        return bool(select.select([descriptor], [], [], seconds)[0])
+        return wait_readable(descriptor, seconds)
     finally:
         os.close(descriptor)
 
