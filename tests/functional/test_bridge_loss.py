@@ -123,7 +123,7 @@ def test_sigterm_and_reloads_under_load_lose_nothing_and_repeat_nothing(bus, api
     """Whoever is asked to stop finishes what is in flight and gives back the rest, and so does a route that changes; no event arrives
     twice."""
     config = lambda run: busy_config(bus, f'{api.url}/run-{run}', **WAYS[way].settings)
-    books, load = begin(bus, api, rng, WAYS[way], pace_s=0.001)
+    books, load = begin(bus, api, rng, WAYS[way])
     with load:
         for run in range(3):
             bridge = start_bridge(config(run)).ready()
@@ -221,7 +221,7 @@ def test_sigterm_and_reloads_under_load_answer_each_call_once(bus, api, start_br
 def test_an_api_that_is_away_in_every_way_loses_nothing(bus, api, start_bridge, books, rng, note):
     """Connections refused, 503, no answer at all; and in between it is well again."""
     bridge = start_bridge(busy_config(bus, api.url))
-    with Load(books, rng, pace_s=0.005) as load:
+    with Load(books, rng) as load:
         api.respond = load.respond
         api.answered.wait_for(50)
 
@@ -257,7 +257,7 @@ def test_a_broker_that_restarts_under_load_loses_nothing(restartable_broker, api
     books = Ledger(bus, parks=PARKS)
     bridge = start_bridge(busy_config(bus, api.url, **{'from': {'notifications': {
         'exchange': 'nova', 'topics': ['notifications'], 'priorities': ['info', 'error'], 'pool': 'celadon', 'durable': True}}})).ready()
-    with Load(books, rng, pace_s=0.001) as load:
+    with Load(books, rng) as load:
         api.respond = load.respond
         api.answered.wait_for(200)
         broker.sync()
@@ -274,7 +274,7 @@ def test_a_broker_that_restarts_under_load_loses_nothing(restartable_broker, api
 def test_a_bridge_without_descriptors_loses_nothing_and_blames_no_event(bus, api, start_bridge, books, rng, note):
     """What this machine lacks is nobody's fault: no event pays for it."""
     bridge = start_bridge(busy_config(bus, api.url, breaker={'open': '50ms', 'cap': '200ms'}, max_attempts=1)).ready()
-    with Load(books, rng, pace_s=0.001, kinds={'good': 5, 'odd': 1}) as load:
+    with Load(books, rng, kinds={'good': 5, 'odd': 1}) as load:
         api.respond = load.respond
         api.answered.wait_for(50)
         bridge.limit_descriptors(0)  # what it has open it keeps
@@ -290,7 +290,7 @@ def test_a_wall_clock_that_jumps_loses_nothing_and_hurries_nothing(bus, api, sta
     """Weeks forward, weeks back, while events wait in hand and in the ladder; no wait and no age goes by that clock."""
     clock = WallClock()
     bridge = start_bridge(busy_config(bus, api.url), environment=clock.environment).ready()
-    with Load(books, rng, pace_s=0.001) as load:
+    with Load(books, rng) as load:
         api.respond = load.respond
         for days in (40, -40, 20, -20, 0):
             api.answered.wait_for(len(api.answered) + 50)

@@ -10,6 +10,7 @@
 
 import contextlib
 import json
+import math
 import threading
 from collections import Counter, namedtuple
 
@@ -21,19 +22,20 @@ from .waiting import PATIENCE_S, Feed, TookTooLong
 KINDS = {'good': 14, 'flaky': 3, 'bad': 1, 'odd': 1, 'other': 1}  # how often of 20
 ENDS = {'good': DELIVERED, 'flaky': DELIVERED, 'bad': DEAD, 'odd': DEAD, 'other': DISCARDED}
 FAILURES = 2  # of a flaky one
+AHEAD = 100  # events for the API that it has not seen
 
 Item = namedtuple('Item', 'key body arrived status')  # of a batch
 
 
 class Load:
-    """Publishes events in a thread until stop(), or so many. A broker that goes away is waited for; what it has not confirmed is not
-    counted on."""
+    """Publishes so many events in a thread. Without a count it goes on until stop(), and stays AHEAD of the API at most: so what is left to do
+    in the end does not depend on how long the test took. A broker that goes away is waited for; what it has not confirmed is not counted on."""
 
-    def __init__(self, ledger, rng, count=10**6, pace_s=0.0, kinds=None):
+    def __init__(self, ledger, rng, count=None, kinds=None):
         self._ledger = ledger
         self._rng = rng
-        self._left = count
-        self._pace_s = pace_s
+        self._left = count or math.inf
+        self._room = threading.Semaphore(count or AHEAD)
         self._kinds = kinds or KINDS
         self._stopping = threading.Event()
         self._failures = Counter()
@@ -49,6 +51,7 @@ class Load:
 
     def stop(self):
         self._stopping.set()
+        self._room.release()
         self.finish()
 
     def finish(self):
@@ -74,6 +77,8 @@ class Load:
 
     def _status(self, key):
         kind = key.split('-')[0]
+        if key not in self._failures:
+            self._room.release()
         self._failures[key] += 1
         if kind == 'bad':
             return 400
@@ -98,5 +103,5 @@ class Load:
             send(key, body)
             self._ledger.confirm(key)
             self.published.append(key)
-            if self._pace_s:
-                self._stopping.wait(self._pace_s)
+            if not key.startswith(('odd', 'other')):
+                self._room.acquire()
