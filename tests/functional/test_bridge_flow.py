@@ -7,7 +7,8 @@ import time
 import pytest
 
 from oracle import notification
-from parts import Gate, bridge_config, route
+from parts import Admin, Gate, bridge_config, route, value
+from parts.waiting import poll
 
 
 def keys(count):
@@ -117,19 +118,15 @@ def test_finding_out_what_the_api_can_take_costs_no_event_its_only_attempt(bus, 
     assert bridge.drain() == 0
 
 
-def test_retries_are_a_fifth_of_all_requests_at_most(bus, api, start_bridge):
-    """An API that fails is not asked twice as much. Here three retries a second are allowed in any case, which are counted over ten seconds."""
-    api.respond = lambda request: 200 if request.key == 'id-60' else 409
+def test_retries_wait_for_the_budget_that_is_written(bus, api, start_bridge):
+    """One a second, counted over ten seconds. How much a budget allows in which time, pace_test.c has on a held clock."""
+    api.respond = lambda request: 200 if request.key == 'id-4' else 409
     bridge = start_bridge(bridge_config(
         bus.url(), route(api.url, max_attempts=1000, concurrency=64, backoff={'base': '4ms', 'cap': '4ms'}),
-        retry_budget={'percent': 20, 'per_second': 3})).ready()
-    bus.publish(*(notification(number) for number in range(61)))  # the last one shows that the API works
-    works = api.answered.first(lambda request: request.key == 'id-60').arrived
-    api.answered.wait_for(91)  # first attempts, and thirty retries
-    time.sleep(1)  # in which there could be many more
-    again = [request for request in api.requests.items() if request.headers['x-celadon-attempt'] != '1']  # first attempts may come late, too
-    retries = [request.arrived for request in again if request.arrived > works][1:]  # the first may have been on its way
-    for number, arrived in enumerate(retries, 1):
-        assert number <= 30 * (1 + (arrived - works) // 9), number
-    api.respond = lambda request: 200
+        retry_budget={'percent': 0, 'per_second': 1}, admin={'listen': '127.0.0.1:0'})).ready()
+    admin = Admin(bridge)
+    bus.publish(*(notification(number) for number in range(5)))  # the last one shows that the API works
+
+    poll(lambda: value(admin.metrics(), 'retry_budget_exhausted_total', route='instances') > 0, 'a retry that has to wait')
+    api.answered.wait_for(5 + 10)
     assert bridge.drain() == 0
