@@ -51,7 +51,7 @@ void cel__arrival_fini(cel__arrival *arrival)
                 cel__arrival_hold(arrival, arrival->use, 0);
         cel__list_remove(&arrival->node);
         cel__list_remove(&arrival->running_node);
-        cel__buf_clear(&arrival->plain, 0);
+        cel__arrival_undecode(arrival);
 }
 
 /* --- Waiting ---------------------------------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * What a listener and an RPC server do alike with a message: it is received, waits, has room, and is settled (intake.c); and it is told from
- * its copies (copies.c).
+ * What a listener and an RPC server do alike with a message: it is received, waits, has room, and is settled (intake.c); it is
+ * decoded (decode.c); and it is told from its copies (copies.c).
  *
  * Design notes. A message waits unsettled, so the prefetch bounds how many do. A message for whose body there is no room waits without
  * the body. As soon as there is room, that message is given back, and the room is kept for a second: the bus delivers the message again.
@@ -21,6 +21,7 @@
 #include "base/table.h"
 #include "driver/driver.h"
 #include "rt/loop.h"
+#include "wire/envelope.h"
 
 /* A message may wait for so long, and a subscription may bring none. */
 enum { CEL__INTAKE_MS_MAX = 5 * 60 * 1000 };
@@ -35,12 +36,18 @@ typedef struct cel__arrival {
         cel__list running_node; /* in intake->running while it is handled and not settled */
         cel__intake *intake;    /* borrowed; NULL: the message is only decoded */
         cel__delivery delivery;
-        cel__buf plain; /* the decompressed body, if it came compressed */
-        const char *id; /* borrowed; oslo.messaging's _unique_id; "": it has none, or is not decoded */
         cel_time came;
         /* The bytes that the message holds of the intake's room, and for which use. */
         size_t bytes;
         cel__memory_use use;
+
+        /* What is decoded of it. */
+        cel__buf plain;   /* the decompressed body, if it came compressed */
+        const void *body; /* borrowed, from `plain` or from the message */
+        size_t body_bytes;
+        cel__envelope envelope;
+        const char *id; /* borrowed; oslo.messaging's _unique_id; "": it has none, or is not decoded */
+        char why[256];  /* it has failed; "": its error says all that is known */
 } cel__arrival;
 
 /* The part of the listener, or of the server. */
@@ -124,7 +131,7 @@ void cel__arrival_init(cel__arrival *arrival, cel__intake *intake, const cel__de
 /* Settle the message, once. Returns whether that was in time. */
 bool cel__arrival_settle(cel__arrival *arrival, cel_settlement how);
 
-/* Let go of the message's room and of its decompressed body. The arrival is in no list after that. */
+/* Let go of the message's room and of what is decoded of it. The arrival is in no list after that. */
 void cel__arrival_fini(cel__arrival *arrival);
 
 /* Let the message wait: before all others if it `has_come_again`. Have those begin that may, then call cel__intake_watch(). */
@@ -135,6 +142,21 @@ void cel__intake_watch(cel__intake *intake);
 
 /* Let go of what came before a reconnect, which the bus delivers again. Without this it would add up. */
 void cel__intake_drop_stale(cel__intake *intake);
+
+/* --- Decoding --------------------------------------------------------------------------------- */
+
+/* Find `body`. Errors: as cel__body_plain(). */
+int cel__arrival_unpack(cel__arrival *arrival);
+
+/* The most memory that the message may take; and CEL_EFULL, with the reason, for one that would take more `bytes`. */
+size_t cel__arrival_bytes_max(const cel__arrival *arrival);
+int cel__arrival_refuse_size(cel__arrival *arrival, size_t bytes);
+
+/* A sentence for the `error` with which decoding has failed. */
+const char *cel__arrival_why(const cel__arrival *arrival, int error);
+
+/* Keep what came and forget what was made of it, which may be ten times as large. */
+void cel__arrival_undecode(cel__arrival *arrival);
 
 /* --- Copies ----------------------------------------------------------------------------------- */
 

@@ -1,1 +1,1 @@
-sources += files('copies.c', 'intake.c')
+sources += files('copies.c', 'decode.c', 'intake.c')

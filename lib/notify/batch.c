@@ -36,11 +36,13 @@ static void handle_invalid(cel_ctx *ctx, job *j)
         const cel_message *message = j->arrival.delivery.message;
 
         if (listener->on_invalid) {
-                settle_job(ctx, j, listener->on_invalid(ctx, message, j->error, j->why, listener->arg));
+                settle_job(ctx, j,
+                           listener->on_invalid(ctx, message, j->error,
+                                                cel__arrival_why(&j->arrival, j->error), listener->arg));
                 return;
         }
         cel_error(ctx, "NOTIFICATION-INVALID", "queue %s: a message is no notification and is rejected: %s",
-                  message->queue ? message->queue : "?", j->why);
+                  message->queue ? message->queue : "?", cel__arrival_why(&j->arrival, j->error));
         job_end(j, CEL_SETTLE_REJECT);
 }
 

@@ -8,23 +8,21 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int open_notification(const cel_message *message, const void *body, size_t n, cel__reading how,
-                             cel__on_demand *on_demand, cel__envelope *ret_envelope,
-                             cel_notification *ret_notification, char *why, size_t why_bytes)
+static int open_notification(cel__arrival *a, cel__reading how, cel__on_demand *on_demand,
+                             cel_notification *ret_notification)
 {
         bool is_later = how == CEL__READ_ON_DEMAND;
 
         if (on_demand->too_large && !is_later)
                 return CEL_EFULL;
-        int r = cel__envelope_open(body, n, ret_envelope, why, why_bytes);
-        if (r < 0)
-                return r;
-        r = cel__notification_read(ret_envelope, message, !is_later, ret_notification, why, why_bytes);
+        int r = cel__envelope_open(a->body, a->body_bytes, &a->envelope, a->why, sizeof(a->why));
+        if (r >= 0)
+                r = cel__notification_read(&a->envelope, a->delivery.message, !is_later, ret_notification,
+                                           a->why, sizeof(a->why));
         if (r < 0) {
-                cel__envelope_fini(ret_envelope);
+                cel__envelope_fini(&a->envelope);
                 return r;
         }
-        on_demand->envelope = ret_envelope;
         ret_notification->on_demand = is_later ? on_demand : NULL;
         return 0;
 }
@@ -38,23 +36,20 @@ static bool looks_like_json(const char *text, size_t n)
         return first && first < text + n && (*first == '{' || *first == '[');
 }
 
-/* `why` says already why it has no text, if it has none. */
-static int open_as_is(const cel_message *message, const char *body, size_t n, cel__on_demand *on_demand,
-                      cel__envelope *ret_envelope, cel_notification *ret_notification, char *why,
-                      size_t why_bytes)
+/* a->why says already why it has no text, if it has none. */
+static int open_as_is(cel__arrival *a, cel__on_demand *on_demand, cel_notification *ret_notification)
 {
-        bool is_text = !*why, is_json = is_text && looks_like_json(body, n);
+        const cel_message *message = a->delivery.message, unwrapped = cel__body_of_value(message);
+        bool is_text = !*a->why, is_json = is_text && looks_like_json(a->body, a->body_bytes);
         bool is_unparsed = is_json && on_demand->too_large;
-        const cel_message unwrapped = cel__body_of_value(message);
         json_t *json = NULL;
 
         if (is_json && !is_unparsed &&
-            cel__json_read(body, n, "the body", &json, why, why_bytes) == CEL_ENOMEM)
+            cel__json_read(a->body, a->body_bytes, "the body", &json, a->why, sizeof(a->why)) == CEL_ENOMEM)
                 return CEL_ENOMEM;
         if (is_text && !is_json)
-                snprintf(why, why_bytes, "the body is no JSON object or array");
-        *ret_envelope = (cel__envelope){.version = 1, .values = json};
-        on_demand->envelope = ret_envelope;
+                snprintf(a->why, sizeof(a->why), "the body is no JSON object or array");
+        a->envelope = (cel__envelope){.version = 1, .values = json};
         *ret_notification = (cel_notification){
                 .publisher_id = "",
                 .event_type = "",
@@ -68,42 +63,41 @@ static int open_as_is(const cel_message *message, const char *body, size_t n, ce
                 .text_bytes = unwrapped.body_bytes,
                 .raw = message,
                 .on_demand = is_unparsed ? on_demand : NULL,
-                .body = is_text ? body : NULL,
-                .body_bytes = is_text ? n : 0,
-                .coding = is_text && body == unwrapped.body ? NULL : cel__text_coding(message),
-                .unreadable = json || is_unparsed ? NULL : why};
+                .body = is_text ? a->body : NULL,
+                .body_bytes = is_text ? a->body_bytes : 0,
+                .coding = is_text && a->body == unwrapped.body ? NULL : cel__text_coding(message),
+                .unreadable = json || is_unparsed ? NULL : a->why};
         return 0;
 }
 
 /* --- Both ------------------------------------------------------------------------------------- */
 
-int cel__notification_body(const cel_message *message, cel__reading how, cel__buf *plain,
-                           const void **ret_body, size_t *ret_n, char *why, size_t why_bytes)
+int cel__notification_unpack(cel__arrival *a, cel__reading how)
 {
         if (how != CEL__READ_AS_IS)
-                return cel__body_plain(message, plain, ret_body, ret_n, why, why_bytes);
-        const cel_message unwrapped = cel__body_of_value(message);
-        *ret_body = unwrapped.body;
-        *ret_n = unwrapped.body_bytes;
-        int r = cel__text_find(&unwrapped, plain, ret_body, ret_n, why, why_bytes);
-        if (r < 0 && !*why)
-                snprintf(why, why_bytes, "the body cannot be read: %s", cel_error_text(r));
+                return cel__arrival_unpack(a);
+        const cel_message unwrapped = cel__body_of_value(a->delivery.message);
+        a->body = unwrapped.body;
+        a->body_bytes = unwrapped.body_bytes;
+        int r = cel__text_find(&unwrapped, &a->plain, &a->body, &a->body_bytes, a->why, sizeof(a->why));
+        if (r < 0 && !*a->why)
+                snprintf(a->why, sizeof(a->why), "the body cannot be read: %s", cel_error_text(r));
         return r == CEL_ENOMEM ? r : 0;
 }
 
-size_t cel__notification_cost(cel__reading how, const void *body, size_t n)
+size_t cel__notification_cost(const cel__arrival *a, cel__reading how)
 {
-        return how == CEL__READ_AS_IS && !looks_like_json(body, n) ? 0 : cel__json_cost(body, n);
+        return how == CEL__READ_AS_IS && !looks_like_json(a->body, a->body_bytes)
+                       ? 0
+                       : cel__json_cost(a->body, a->body_bytes);
 }
 
-int cel__notification_open(const cel_message *message, const void *body, size_t n, cel__reading how,
-                           cel__on_demand *on_demand, cel__envelope *ret_envelope,
-                           cel_notification *ret_notification, char *why, size_t why_bytes)
+int cel__notification_open(cel__arrival *a, cel__reading how, cel__on_demand *on_demand,
+                           cel_notification *ret_notification)
 {
-        return how == CEL__READ_AS_IS ? open_as_is(message, body, n, on_demand, ret_envelope,
-                                                   ret_notification, why, why_bytes)
-                                      : open_notification(message, body, n, how, on_demand, ret_envelope,
-                                                          ret_notification, why, why_bytes);
+        on_demand->envelope = &a->envelope;
+        return how == CEL__READ_AS_IS ? open_as_is(a, on_demand, ret_notification)
+                                      : open_notification(a, how, on_demand, ret_notification);
 }
 
 int cel_notification_parse(const cel_notification *notification, const json_t **ret_message)
@@ -137,11 +131,9 @@ void cel_notification_forget(const cel_notification *notification)
 /* --- Without a listener ----------------------------------------------------------------------- */
 
 struct cel_decoded_notification {
-        cel__buf plain;
-        cel__envelope envelope;
+        cel__arrival arrival;
         cel__on_demand on_demand;
         cel_notification notification;
-        char why[256];
 };
 
 int cel_notification_decode(const cel_message *message, bool as_is, char *why, size_t why_bytes,
@@ -149,24 +141,19 @@ int cel_notification_decode(const cel_message *message, bool as_is, char *why, s
 {
         cel__reading how = as_is ? CEL__READ_AS_IS : CEL__READ_PARSED;
         cel_decoded_notification *d = calloc(1, sizeof(*d));
-        const void *body;
-        size_t n;
 
         if (!d)
                 return CEL_ENOMEM;
-        cel__buf_init(&d->plain, CEL__PLAIN_BYTES_MAX);
-        int r = cel__notification_body(message, how, &d->plain, &body, &n, d->why, sizeof(d->why));
+        cel__arrival_init(&d->arrival, NULL, &(cel__delivery){.message = message});
+        int r = cel__notification_unpack(&d->arrival, how);
         if (r >= 0)
-                r = cel__notification_open(message, body, n, how, &d->on_demand, &d->envelope,
-                                           &d->notification, d->why, sizeof(d->why));
-
+                r = cel__notification_open(&d->arrival, how, &d->on_demand, &d->notification);
         if (r >= 0) {
                 *ret_decoded = d;
                 return 0;
         }
-        snprintf(why, why_bytes, "%s", *d->why ? d->why : cel_error_text(r));
-        cel__buf_clear(&d->plain, 0);
-        free(d);
+        snprintf(why, why_bytes, "%s", cel__arrival_why(&d->arrival, r));
+        cel_decoded_notification_free(d);
         return r;
 }
 
@@ -177,10 +164,8 @@ const cel_notification *cel_decoded_notification_get(const cel_decoded_notificat
 
 cel_decoded_notification *cel_decoded_notification_free(cel_decoded_notification *decoded)
 {
-        if (decoded) {
-                cel__envelope_fini(&decoded->envelope);
-                cel__buf_clear(&decoded->plain, 0);
-                free(decoded);
-        }
+        if (decoded)
+                cel__arrival_fini(&decoded->arrival);
+        free(decoded);
         return NULL;
 }

@@ -4,8 +4,7 @@
 #ifndef CEL_NOTIFY_DECODE_H
 #define CEL_NOTIFY_DECODE_H
 
-#include "base/buf.h"
-#include "wire/envelope.h"
+#include "intake/intake.h"
 
 #include <celadon/notification.h>
 
@@ -22,21 +21,18 @@ typedef struct cel__on_demand {
         void (*on_forget)(struct cel__on_demand *on_demand); /* what was parsed is gone; NULL: nobody cares */
 } cel__on_demand;
 
-/* The body of `message`, decompressed into `plain` if need be. As cel__body_plain(); with CEL__READ_AS_IS its text, as
- * cel__text_find(): if it has none, that is no error, and `why` says so. */
-int cel__notification_body(const cel_message *message, cel__reading how, cel__buf *plain,
-                           const void **ret_body, size_t *ret_n, char *why, size_t why_bytes);
+/* As cel__arrival_unpack(). With CEL__READ_AS_IS the body is the message's text, as cel__text_find() has it: if there is none, that is no
+ * error, and arrival->why says so. */
+int cel__notification_unpack(cel__arrival *arrival, cel__reading how);
 
-/* How much memory it takes to parse that; 0: nobody will. */
-size_t cel__notification_cost(cel__reading how, const void *body, size_t n);
+/* How much memory it takes to parse the body; 0: nobody will. */
+size_t cel__notification_cost(const cel__arrival *arrival, cel__reading how);
 
-/* Find out what `message` is; `why` is as cel__notification_body() has left it.
- * If on_demand->too_large, nothing is parsed.
- * Owns:   *ret_envelope is yours. The notification borrows from it, from `message`, from `body`, from `on_demand` and from `why`.
- * Errors: CEL_EDECODE and others that say what is wrong with it, mostly in `why`; CEL_EFULL: it would have to be parsed;
- *         CEL_ENOMEM, which says nothing about it. */
-int cel__notification_open(const cel_message *message, const void *body, size_t n, cel__reading how,
-                           cel__on_demand *on_demand, cel__envelope *ret_envelope,
-                           cel_notification *ret_notification, char *why, size_t why_bytes);
+/* Find out what the unpacked message is. If on_demand->too_large, nothing is parsed.
+ * Owns:   the notification borrows from `arrival` and from `on_demand`.
+ * Errors: CEL_EDECODE and others that say what is wrong with it; CEL_EFULL: it would have to be parsed; CEL_ENOMEM, which says nothing
+ *         about it. */
+int cel__notification_open(cel__arrival *arrival, cel__reading how, cel__on_demand *on_demand,
+                           cel_notification *ret_notification);
 
 #endif

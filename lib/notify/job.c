@@ -29,7 +29,7 @@ void job_end(job *j, cel_settlement how)
                 cel__arrival_forget(&j->arrival);
         else if (how == CEL_SETTLE_ACK && *j->arrival.id)
                 cel__arrival_remember(&j->arrival, cel_clock_now(listener->intake.clock));
-        job_undecode(j);
+        json_decref(CEL_TAKE(j->made));
         cel__arrival_fini(&j->arrival);
         if (how == CEL_SETTLE_REQUEUE && listener->draining &&
             (listener->intake.in_order || !listener->stopped)) {
@@ -56,7 +56,7 @@ void jobs_leave(cel_notification_listener *listener)
 static size_t bytes_unparsed(const job *j)
 {
         return j->listener->intake.memory
-                       ? cel__memory_for_message(j->unpacked ? j->body_bytes : j->message_bytes)
+                       ? cel__memory_for_message(j->unpacked ? j->arrival.body_bytes : j->message_bytes)
                        : j->message_bytes + cel__buf_used(&j->arrival.plain);
 }
 
@@ -66,7 +66,7 @@ static void on_forget(cel__on_demand *on_demand)
         enum { SMALL_PART = 16 };
         job *j = cel__container(on_demand, job, on_demand);
 
-        if (j->parsed_bytes <= cel__memory_message_max(j->listener->intake.memory) / SMALL_PART)
+        if (j->parsed_bytes <= cel__arrival_bytes_max(&j->arrival) / SMALL_PART)
                 cel__arrival_hold(&j->arrival, j->arrival.use, bytes_unparsed(j));
 }
 
@@ -79,36 +79,29 @@ static int mark_invalid(job *j, int error)
         j->decoded = error != CEL_ENOMEM;
         if (!j->decoded)
                 job_undecode(j);
-        else if (!*j->why)
-                snprintf(j->why, sizeof(j->why), "%s", cel_error_text(error));
         cel__buf_clear(&j->arrival.plain, 0);
         return j->decoded ? 0 : error;
 }
 
 static int mark_too_large(job *j)
 {
-        snprintf(j->why, sizeof(j->why), "it takes %zu bytes of memory, and a message may have %zu",
-                 bytes_unparsed(j) + j->parsed_bytes, cel__memory_message_max(j->listener->intake.memory));
-        return mark_invalid(j, CEL_EFULL);
+        return mark_invalid(j, cel__arrival_refuse_size(&j->arrival, bytes_unparsed(j) + j->parsed_bytes));
 }
 
 /* Decompress it, if need be, and find out how much memory the rest takes. */
 static int job_unpack(job *j)
 {
         const cel_notification_listener *listener = j->listener;
-        const cel_message *message = j->arrival.delivery.message;
-        size_t bytes_max = cel__memory_message_max(listener->intake.memory);
+        size_t bytes_max = cel__arrival_bytes_max(&j->arrival);
 
         if (j->unpacked || j->decoded)
                 return 0;
-        int r = cel__notification_body(message, listener->reading, &j->arrival.plain, &j->body,
-                                       &j->body_bytes, j->why, sizeof(j->why));
+        int r = cel__notification_unpack(&j->arrival, listener->reading);
         if (r < 0)
                 return mark_invalid(j, r);
         j->unpacked = true;
-        j->parsed_bytes = listener->intake.memory
-                                  ? cel__notification_cost(listener->reading, j->body, j->body_bytes)
-                                  : 0;
+        j->parsed_bytes = listener->intake.memory ? cel__notification_cost(&j->arrival, listener->reading)
+                                                  : 0;
         j->on_demand = (cel__on_demand){.too_large = bytes_unparsed(j) + j->parsed_bytes > bytes_max,
                                         .on_forget = on_forget};
         return bytes_unparsed(j) > bytes_max ? mark_too_large(j) : 0;
@@ -128,28 +121,23 @@ int job_decode(job *j)
 
         if (r < 0 || j->decoded)
                 return r;
-        r = cel__notification_open(j->arrival.delivery.message, j->body, j->body_bytes, j->listener->reading,
-                                   &j->on_demand, &j->envelope, &j->notification, j->why, sizeof(j->why));
+        r = cel__notification_open(&j->arrival, j->listener->reading, &j->on_demand, &j->notification);
         if (r < 0)
                 return r == CEL_EFULL ? mark_too_large(j) : mark_invalid(j, r);
         j->decoded = j->valid = true;
         j->notification.job = j;
         j->arrival.id = j->notification.unique_id;
         /* The body may be large, and the job may take long: keep it only for a message of version 1, which borrows it. */
-        if (j->envelope.version == 2)
+        if (j->arrival.envelope.version == 2)
                 cel__buf_clear(&j->arrival.plain, 0);
         return 0;
 }
 
 void job_undecode(job *j)
 {
-        if (j->valid)
-                cel__envelope_fini(&j->envelope);
+        cel__arrival_undecode(&j->arrival);
         j->made = (json_decref(j->made), NULL);
-        cel__buf_clear(&j->arrival.plain, 0);
         j->unpacked = j->decoded = j->valid = false;
-        j->arrival.id = "";
-        j->why[0] = '\0';
 }
 
 /* --- Deserializing ---------------------------------------------------------------------------- */

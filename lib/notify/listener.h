@@ -17,8 +17,6 @@
 
 #include <celadon/notification.h>
 
-enum { JOB_WHY_BYTES = 256 };
-
 typedef struct cel__job {
         cel__arrival arrival;                /* its node is in the intake, or in listener->leaving */
         uint64_t number;                     /* as it came */
@@ -26,20 +24,16 @@ typedef struct cel__job {
         size_t message_bytes;                /* of the body, as it came */
         cel__endpoint_set endpoints;         /* who wants it, once that is found out */
 
-        bool unpacked;    /* the following are known */
-        const void *body; /* borrowed: arrival.plain, or the message's */
-        size_t body_bytes;
+        bool unpacked;       /* arrival.body is known, and the following */
         size_t parsed_bytes; /* memory that it takes to parse it; 0: nobody counts, or nobody will */
 
         bool decoded;
         cel__on_demand on_demand;
-        cel__envelope envelope;
         cel_notification notification;
         json_t *made; /* owned; what a serializer has made of the message; NULL: nothing */
         bool valid;
-        bool passed_on;          /* the handler returned CEL_PASSED_ON */
-        int error;               /* unless valid */
-        char why[JOB_WHY_BYTES]; /* likewise */
+        bool passed_on; /* the handler returned CEL_PASSED_ON */
+        int error;      /* unless valid */
 } job;
 
 /* The jobs of a handler's task: one message that is no notification, or up to batch_size that are. */
@@ -90,10 +84,10 @@ void jobs_leave(cel_notification_listener *listener);
 int job_measure(job *j, size_t *ret_bytes);
 
 /* Find out what it is. Recurses over what a stranger sent: for the loop's hub, not for a task's small stack.
- * Errors: CEL_ENOMEM, which says nothing about the message; any other is in j->why. */
+ * Errors: CEL_ENOMEM, which says nothing about the message; any other is in j->error. */
 int job_decode(job *j);
 
-/* Keep what came and forget what was made of it, which may be ten times as large. */
+/* As cel__arrival_undecode(). */
 void job_undecode(job *j);
 
 /* Is there a serializer at work? Then filters have not seen the messages of a batch yet. */

@@ -10,22 +10,15 @@ enum { BODY_BYTES_MAX = 4096 };
 typedef struct opened {
         int r;
         cel__on_demand on_demand;
-        cel__envelope envelope;
+        cel__arrival arrival;
         cel_notification notification;
-        char why[300];
 } opened;
 
 static void open_as(opened *o, const cel_message *message, cel__reading how)
 {
-        *o = (opened){0};
-        o->r = cel__notification_open(message, message->body, message->body_bytes, how, &o->on_demand,
-                                      &o->envelope, &o->notification, o->why, sizeof(o->why));
-}
-
-static void opened_fini(opened *o)
-{
-        if (o->r >= 0)
-                cel__envelope_fini(&o->envelope);
+        cel__arrival_init(&o->arrival, NULL, &(cel__delivery){.message = message});
+        CHECK_INT(cel__notification_unpack(&o->arrival, how), 0);
+        o->r = cel__notification_open(&o->arrival, how, &o->on_demand, &o->notification);
 }
 
 static void check_same(const cel_notification *a, const cel_notification *b)
@@ -49,7 +42,7 @@ static void check_same(const cel_notification *a, const cel_notification *b)
 static void check_on_demand(const char *inner)
 {
         cel__buf body;
-        opened left, parsed;
+        opened left = {0}, parsed = {0};
 
         cel__buf_init(&body, BODY_BYTES_MAX);
         CHECK_INT(cel__envelope_wrap(inner, strlen(inner), &body), 0);
@@ -58,16 +51,16 @@ static void check_on_demand(const char *inner)
         open_as(&left, &message, CEL__READ_ON_DEMAND);
         open_as(&parsed, &message, CEL__READ_PARSED);
         CHECK_INT(left.r, parsed.r);
-        CHECK_STR(left.why, parsed.why);
+        CHECK_STR(left.arrival.why, parsed.arrival.why);
         if (left.r >= 0) {
                 CHECK(!left.notification.message);
                 check_same(&left.notification, &parsed.notification);
                 cel_notification_forget(&left.notification);
-                CHECK(!left.envelope.values);
+                CHECK(!left.arrival.envelope.values);
                 check_same(&left.notification, &parsed.notification);
         }
-        opened_fini(&left);
-        opened_fini(&parsed);
+        cel__arrival_fini(&left.arrival);
+        cel__arrival_fini(&parsed.arrival);
         cel__buf_fini(&body);
 }
 
@@ -99,13 +92,11 @@ TEST(a_notification_that_is_too_large_to_be_parsed_has_its_strings_whatever_is_i
         opened o = {.on_demand.too_large = true};
         const json_t *json;
 
-        o.r = cel__notification_open(&message, body, strlen(body), CEL__READ_ON_DEMAND, &o.on_demand,
-                                     &o.envelope, &o.notification, o.why, sizeof(o.why));
+        open_as(&o, &message, CEL__READ_ON_DEMAND);
         CHECK_INT(o.r, 0);
         CHECK_STR(o.notification.event_type, "\xc3\xb6");
         CHECK_INT(cel_notification_parse(&o.notification, &json), CEL_EFULL);
-        opened_fini(&o);
-        o.r = cel__notification_open(&message, body, strlen(body), CEL__READ_PARSED, &o.on_demand,
-                                     &o.envelope, &o.notification, o.why, sizeof(o.why));
+        cel__arrival_fini(&o.arrival);
+        open_as(&o, &message, CEL__READ_PARSED);
         CHECK_INT(o.r, CEL_EFULL);
 }

@@ -26,7 +26,7 @@ static void tell_failure(cel_ctx *ctx, const cel_request *q)
                    : refusal ? CEL_LOG_WARN
                              : CEL_LOG_ERROR,
                    ctx, refusal ? "RPC-REFUSED" : "RPC-FAILED", "method %s failed: %s: %s", q->wire.method,
-                   q->failed_class, q->why);
+                   q->failed_class, q->arrival.why);
 }
 
 /* --- The handler ------------------------------------------------------------------------------ */

@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "rpc/server.h"
-#include "wire/body.h"
 #include "wire/failure.h"
 
 #include <celadon/text.h>
@@ -42,32 +41,28 @@ void request_init(cel_request *q, cel_rpc_server *server)
 
 int request_decode(cel_request *q)
 {
-        const cel_message *message = q->arrival.delivery.message;
-        size_t n, bytes_max = cel__memory_message_max(q->server ? q->server->intake.memory : NULL);
-        const void *body;
-        int r = cel__body_plain(message, &q->arrival.plain, &body, &n, q->why, sizeof(q->why));
+        cel__arrival *a = &q->arrival;
+        int r = cel__arrival_unpack(a);
 
         if (r < 0)
                 return r;
-        if (body != message->body) { /* it came compressed, and is counted anew */
-                q->bytes = bytes_for(q->server, body, n);
-                if (q->arrival.bytes > 0)
-                        cel__arrival_hold(&q->arrival, q->arrival.use, q->bytes);
+        if (a->body != a->delivery.message->body) { /* it came compressed, and is counted anew */
+                q->bytes = bytes_for(q->server, a->body, a->body_bytes);
+                if (a->bytes > 0)
+                        cel__arrival_hold(a, a->use, q->bytes);
         }
-        if (q->bytes > bytes_max) {
-                snprintf(q->why, sizeof(q->why),
-                         "the request takes %zu bytes of memory, and one may have %zu", q->bytes, bytes_max);
-                cel__request_salvage(body, n, &q->envelope, &q->wire);
-                r = CEL_EFULL;
+        if (q->bytes > cel__arrival_bytes_max(a)) {
+                cel__request_salvage(a->body, a->body_bytes, &a->envelope, &q->wire);
+                r = cel__arrival_refuse_size(a, q->bytes);
         } else {
-                r = cel__request_open(body, n, &q->envelope, &q->wire, &q->context, q->why, sizeof(q->why));
+                r = cel__request_open(a->body, a->body_bytes, &a->envelope, &q->wire, &q->context, a->why,
+                                      sizeof(a->why));
         }
-        q->opened = true;
-        q->arrival.id = q->wire.unique_id;
+        a->id = q->wire.unique_id;
         if (r < 0)
                 return r;
-        r = cel__envelope_keep_text(&q->envelope); /* the body goes with the acknowledgement */
-        cel__buf_clear(&q->arrival.plain, 0);
+        r = cel__envelope_keep_text(&a->envelope); /* the body goes with the acknowledgement */
+        cel__buf_clear(&a->plain, 0);
         return r;
 }
 
@@ -81,7 +76,7 @@ int cel_request_decode(const cel_message *message, char *why, size_t why_bytes, 
         request_init(q, NULL);
         int r = request_decode(q);
         if (r < 0) {
-                snprintf(why, why_bytes, "%s", *q->why ? q->why : cel_error_text(r));
+                snprintf(why, why_bytes, "%s", cel__arrival_why(&q->arrival, r));
                 request_unref(q);
                 return r;
         }
@@ -113,8 +108,6 @@ void request_unref(cel_request *request)
         cel_future_unref(request->done);
         json_decref(request->context);
         json_decref(request->args);
-        if (request->opened)
-                cel__envelope_fini(&request->envelope);
         cel__buf_fini(&request->failure);
         if (request->on_end)
                 request->on_end(request->on_end_arg);
@@ -162,7 +155,7 @@ void request_drop(cel_request *q, cel_settlement how)
 
 const char *cel_request_text(cel_request *request)
 {
-        return request->envelope.text;
+        return request->arrival.envelope.text;
 }
 
 const char *cel_request_method(const cel_request *request)
@@ -300,7 +293,7 @@ int cel_request_fail_with(cel_request *request, const cel_remote_error *error)
         }
         request->failed = true;
         snprintf(request->failed_class, sizeof(request->failed_class), "%s", error->class_name);
-        snprintf(request->why, sizeof(request->why), "%s", error->message);
+        snprintf(request->arrival.why, sizeof(request->arrival.why), "%s", error->message);
         return 0;
 }
 

@@ -94,9 +94,7 @@ struct cel_request {
         unsigned refs;
         size_t bytes; /* what it takes, with or without room for that */
         bool settled;
-        bool lost; /* it was not acknowledged in time: the bus gives it to somebody else */
-        cel__envelope envelope;
-        bool opened;               /* there is an envelope */
+        bool lost;                 /* it was not acknowledged in time: the bus gives it to somebody else */
         cel__request wire;         /* borrowed, from the envelope */
         json_t *context;           /* owned */
         json_t *args;              /* owned; as the handler sees them; NULL: none came */
@@ -112,8 +110,7 @@ struct cel_request {
         bool failed_as_text;                /* whoever has written the failure's text logs it, too */
         bool gives_up;                      /* it was cancelled, and somebody else is to handle the request */
         cel__buf failure;                   /* JSON text, if it has failed */
-        char failed_class[RPC_CLASS_BYTES]; /* for the log */
-        char why[256];                      /* likewise */
+        char failed_class[RPC_CLASS_BYTES]; /* for the log, with arrival.why */
 };
 
 /* --- server.c --------------------------------------------------------------------------------- */
@@ -157,7 +154,7 @@ lane *dispatch_find(cel_rpc_server *server, const cel__request *request);
 /* `q` has its arrival, and is zero beyond that. `server` is NULL for a request that is only decoded. */
 void request_init(cel_request *q, cel_rpc_server *server);
 
-/* Find out what was asked. On failure, q->why is a sentence. */
+/* Find out what was asked. cel__arrival_why() explains a failure. */
 int request_decode(cel_request *q);
 
 void request_unref(cel_request *request);

@@ -195,7 +195,7 @@ static bool answer_unread(cel_request *q)
 {
         const char *class_name = q->wire.method ? "ValueError" : "TypeError";
 
-        if (!cel_request_is_call(q) || cel_request_fail(q, class_name, "builtins", "%s", q->why) < 0)
+        if (!cel_request_is_call(q) || cel_request_fail(q, class_name, "builtins", "%s", q->arrival.why) < 0)
                 return false;
         if (!q->wire.method)
                 q->wire.method = "?"; /* for the log */
@@ -235,7 +235,7 @@ void turns_on_delivery(void *arg, const cel__delivery *delivery)
                 return;
         }
         if (r != CEL_ENOMEM)
-                note_invalid(server, delivery->queue, *q->why ? q->why : cel_error_text(r));
+                note_invalid(server, delivery->queue, cel__arrival_why(&q->arrival, r));
         if (r == CEL_ENOMEM || !answer_unread(q))
                 request_drop(q, r == CEL_ENOMEM ? CEL_SETTLE_REQUEUE : CEL_SETTLE_REJECT);
 }

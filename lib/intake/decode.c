@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * From the bytes that came to the body that a listener or a server reads, and back. Both open `envelope` and say `why` there is none. */
+#include "intake/intake.h"
+#include "wire/body.h"
+
+#include <stdio.h>
+
+int cel__arrival_unpack(cel__arrival *arrival)
+{
+        return cel__body_plain(arrival->delivery.message, &arrival->plain, &arrival->body,
+                               &arrival->body_bytes, arrival->why, sizeof(arrival->why));
+}
+
+size_t cel__arrival_bytes_max(const cel__arrival *arrival)
+{
+        return cel__memory_message_max(arrival->intake ? arrival->intake->memory : NULL);
+}
+
+int cel__arrival_refuse_size(cel__arrival *arrival, size_t bytes)
+{
+        snprintf(arrival->why, sizeof(arrival->why),
+                 "it takes %zu bytes of memory, and a message may have %zu", bytes,
+                 cel__arrival_bytes_max(arrival));
+        return CEL_EFULL;
+}
+
+const char *cel__arrival_why(const cel__arrival *arrival, int error)
+{
+        return *arrival->why ? arrival->why : cel_error_text(error);
+}
+
+void cel__arrival_undecode(cel__arrival *arrival)
+{
+        cel__envelope_fini(&arrival->envelope);
+        cel__buf_clear(&arrival->plain, 0);
+        arrival->id = "";
+        arrival->why[0] = '\0';
+}
