@@ -214,7 +214,7 @@ TEST_BOTH(names_that_hang_hold_up_no_other)
         fixture f = new_fixture(NULL);
         lookup l[HANGING], other = {.host = "x.test"};
         fixture_actor *hanging[HANGING];
-        char hosts[HANGING][16];
+        char hosts[HANGING][24];
 
         hold(true);
         for (int i = 0; i < HANGING; i++) {

@@ -64,7 +64,7 @@ static int work(cel_ctx *ctx, cel_transport *bus, cel_rpc_server *server)
 static int listen(cel_ctx *ctx, cel_transport *bus, cel_notification_listener **ret_listener)
 {
         static cel_queue bindings[BINDINGS_MAX];
-        static char keys[BINDINGS_MAX][8];
+        static char keys[BINDINGS_MAX][12];
 
         for (unsigned i = 0; i < bindings_n; i++) {
                 snprintf(keys[i], sizeof(keys[i]), "%u", i);
