@@ -40,7 +40,7 @@ void bridge_breaker_init(bridge_breaker *breaker, int64_t open_ms, int64_t cap_m
 
 /* --- Time passes ------------------------------------------------------------------------------ */
 
-/* Count the seconds that have passed. In each of them a rate that is too low grows. */
+/* Count the seconds that have passed. In each of them a rate that is too low grows, unless the API wants nothing. */
 static void tick(bridge_breaker *breaker, cel_time now)
 {
         int64_t second = now.ns / CEL_NS_PER_S;
@@ -50,7 +50,7 @@ static void tick(bridge_breaker *breaker, cel_time now)
         while (breaker->second < second) {
                 breaker->second++;
                 breaker->taken[breaker->second % BRIDGE_BREAKER_MEMORY_S] = 0;
-                if (breaker->rate == 0)
+                if (breaker->rate == 0 || breaker->second <= breaker->rests.ns / CEL_NS_PER_S)
                         continue;
                 if (breaker->growth >= 1 ||
                     (breaker->is_wanted && breaker->second > breaker->cut.ns / CEL_NS_PER_S + STEADY_S)) {
@@ -65,7 +65,14 @@ static void tick(bridge_breaker *breaker, cel_time now)
 
 /* --- How much ----------------------------------------------------------------------------------- */
 
-/* `went`: a request that began then was too much. */
+/* Is there a limit only because the API has just come back? */
+static bool is_after_outage(const bridge_breaker *breaker)
+{
+        return breaker->rate > 0 && breaker->back.ns > breaker->cut.ns;
+}
+
+/* `went`: a request that began then was too much. The first such one may have failed by chance, on a route that had little to send: so that
+ * limit doubles each second, as after an outage. Only the next one stays. */
 static void slow_down(bridge_breaker *breaker, cel_time went, cel_time now)
 {
         double rate = 0;
@@ -86,12 +93,15 @@ static void slow_down(bridge_breaker *breaker, cel_time went, cel_time now)
                 breaker->free_until = cel_time_add_ms(now, FREE_MS);
                 return;
         }
-        if (breaker->rate > 0) {
+        bool is_first = breaker->rate == 0;
+        double rate_min = is_first ? RATE_FIRST : 1;
+
+        if (!is_first && (breaker->growth < 1 || is_after_outage(breaker))) {
                 rate = breaker->rate < rate ? breaker->rate : rate;
                 rate = less * rate > least * breaker->rate ? rate : least / less * breaker->rate;
         }
-        breaker->rate = less * rate > 1 ? less * rate : 1;
-        breaker->growth = growth_first;
+        breaker->rate = less * rate > rate_min ? less * rate : rate_min;
+        breaker->growth = is_first ? 1 : growth_first;
         breaker->cut = now;
 }
 
@@ -335,7 +345,7 @@ bool bridge_breaker_update(bridge_breaker *breaker, cel_time now)
         tick(breaker, now);
         if (now.ns < breaker->rests.ns || breaker->is_barred || bridge_breaker_is_away(breaker))
                 breaker->state = BRIDGE_BREAKER_OPEN;
-        else if (before != BRIDGE_BREAKER_CLOSED && breaker->rate > 0 && breaker->growth >= 1)
+        else if (before != BRIDGE_BREAKER_CLOSED && is_after_outage(breaker))
                 breaker->state = BRIDGE_BREAKER_HALF_OPEN;
         else
                 breaker->state = BRIDGE_BREAKER_CLOSED;

@@ -5,8 +5,8 @@
  *
  *  1. A refused event is to blame once the API has taken another one since. Until then its refusals say nothing about it.
  *  2. When ten different events are refused in a row, the API is away: it gets one question at a time, and new events ask first.
- *  3. If refused events are mostly taken when they come again, the API had too much. Then as many go in a second as were taken, and slowly more;
- *     unless that does not help, as where requests fail by chance.
+ *  3. If refused events are mostly taken when they come again, the API had too much. Then as many go in a second as were taken, and more and more:
+ *     quickly the first time, slowly if it happens again; unless that does not help, as where requests fail by chance.
  *  4. If they are mostly refused again, the fault is theirs, and nobody else waits for them.
  *  5. What is certain about the route (its credentials, a certificate, an API that is not reached) stops it at once, and is no event's fault.
  *

@@ -270,6 +270,36 @@ TEST(an_api_with_a_limit_gets_as_much_as_it_takes_and_little_more)
         CHECK(w.b.rate == 0 || w.b.rate > 300);
 }
 
+TEST(one_refusal_on_a_quiet_route_hardly_slows_down_what_follows)
+{
+        for (int64_t asked_ms = 0; asked_ms <= 1000; asked_ms += 1000) {
+                world w = world_new();
+                unsigned taken;
+
+                hear(&w, 0, throttled, asked_ms);
+                pass_ms(&w, 1000);
+                take(&w, 0);
+                w.events[0] = (bridge_attempts){0};
+                send_all(&w, 4, UINT32_MAX, &taken);
+                CHECK(taken >= 100);
+                CHECK_STATE(w, CLOSED);
+        }
+}
+
+TEST(a_limit_is_learned_however_long_the_api_wants_nothing)
+{
+        world w = world_new();
+
+        for (unsigned round = 0; round < 2; round++) {
+                for (unsigned i = 0; i < 10; i++)
+                        take(&w, 100 + i);
+                hear(&w, round, throttled, MINUTE);
+                pass_ms(&w, MINUTE);
+        }
+        take(&w, 200);
+        CHECK(w.b.rate > 9 && w.b.rate < 10 && w.b.growth < 1);
+}
+
 TEST(events_that_are_refused_again_and_again_slow_down_nobody)
 {
         world w = world_new();
