@@ -31,7 +31,7 @@ def test_a_bad_deployment_stops_the_route_and_makes_no_dead_letters(bus, api, st
     """When all that an API says is "forbidden" or "not found", it is the deployment that is wrong and not the events."""
     published = threading.Event()  # one event alone would be taken for a bad one
     api.respond = lambda request: published.wait(PATIENCE_S) and status
-    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=1))).ready()
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=1), park={'ladder': ['100ms']})).ready()
     bus.publish(*(notification(number) for number in range(100)))
     published.set()
 
@@ -49,7 +49,7 @@ def test_a_bad_deployment_stops_the_route_and_makes_no_dead_letters(bus, api, st
 @pytest.mark.parametrize('status', [403, 404, 410])
 def test_a_deployment_that_goes_bad_under_load_makes_no_dead_letters(bus, api, start_bridge, status):
     """That events went well until now is no proof that it is this one's fault."""
-    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=1))).ready()
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=1), park={'ladder': ['100ms']})).ready()
     bus.publish(*(notification(number) for number in range(20)))
     api.answered.wait_for(20)
     api.respond = lambda request: status
@@ -154,10 +154,10 @@ def test_a_route_that_is_open_does_not_hold_up_another(bus, api, start_bridge):
 def test_an_event_that_fails_alone_does_not_open_the_breaker(bus, api, start_bridge):
     """One bad event is no outage."""
     api.respond = lambda request: 500 if request.key == 'id-0' else 200
-    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=30, backoff={'base': '1ms', 'cap': '1ms'}))).ready()
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=12, backoff={'base': '1ms', 'cap': '1ms'}))).ready()
     bus.publish(notification(0))
     dead, = bus.take(DEAD, 1)
-    assert int(dead.headers['x-celadon-attempts']) == 30
+    assert int(dead.headers['x-celadon-attempts']) == 12  # more than the ten different ones of an outage
     assert bridge.drain() == 0
     assert bridge.lines('BRIDGE-ROUTE-OPEN') == []
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Nothing is lost, whatever happens while events of all kinds are under way: each scenario ends with a ledger that balances."""
+"""Nothing is lost, whatever happens while events of all kinds are under way: each scenario ends with a ledger that balances. These need
+real processes, signals and a real broker; tests/world has all other faults, and all their moments."""
 
 import json
 import os
@@ -8,7 +9,7 @@ from collections import Counter, namedtuple
 import pytest
 
 from parts import CCaller, FaultServer, Ledger, Load, TookTooLong, WallClock, bridge_config, faults, route
-from parts.ledger import DEAD, DELIVERED, Casts, Notifications
+from parts.ledger import DELIVERED, Casts, Notifications
 from parts.load import KINDS
 from parts.proxy import AmqpProxy, cut_before
 
@@ -71,7 +72,7 @@ def begin(bus, api, rng, way, **options):
     return books, load
 
 
-@pytest.mark.parametrize('way', WAYS)
+@pytest.mark.parametrize('way', [way if way == 'notifications' else pytest.param(way, marks=pytest.mark.long) for way in WAYS])
 def test_kill_9_at_random_instants_loses_nothing(bus, api, start_bridge, rng, note, way):
     """Kill -9 at any instant, during the start too: each event is delivered, a dead letter, parked or in its queue.
     CELADON_KILLS says how often."""
@@ -118,7 +119,7 @@ def test_kill_9_at_random_instants_keeps_the_order_of_each_key(bus, api, start_b
 
 
 @pytest.mark.sanitized
-@pytest.mark.parametrize('way', WAYS)
+@pytest.mark.parametrize('way', ['notifications', 'casts'])
 def test_sigterm_and_reloads_under_load_lose_nothing_and_repeat_nothing(bus, api, start_bridge, rng, note, way):
     """Whoever is asked to stop finishes what is in flight and gives back the rest, and so does a route that changes; no event arrives
     twice."""
@@ -218,35 +219,6 @@ def test_sigterm_and_reloads_under_load_answer_each_call_once(bus, api, start_br
 # --- What else happens to those around it ---
 
 
-def test_an_api_that_is_away_in_every_way_loses_nothing(bus, api, start_bridge, books, rng, note):
-    """Connections refused, 503, no answer at all; and in between it is well again."""
-    bridge = start_bridge(busy_config(bus, api.url))
-    with Load(books, rng) as load:
-        api.respond = load.respond
-        api.answered.wait_for(50)
-
-        with books.incident('answers that the API had on its tongue', CONCURRENCY):
-            api.stop()
-            bridge.wait_log('BRIDGE-ROUTE-OPEN')
-            api.start()  # until then, what had arrived may still be noted
-        api.answered.wait_for(100)
-
-        api.respond = lambda request: 503
-        api.answered.first(lambda request: request.status == 503)
-        bridge.wait_log('BRIDGE-ROUTE-OPEN', start=len(bridge.log))
-        api.respond = load.respond
-
-        with books.incident('a late answer may be a 200', CONCURRENCY):
-            bridge.reload(busy_config(bus, api.url, to={'url': api.url, 'timeout': '3s'}))
-            gate = api.hold()
-            bridge.log.first(lambda line: line.id == 'BRIDGE-ROUTE-OPEN' and 'timeout' in line.text, len(bridge.log), what='a timeout')
-            api.respond = load.respond
-            gate.answer(*[503] * 1000)
-            load.stop()
-            settle(bus, bridge, api, books)
-    note(books.balance(api.requests.items()))
-
-
 @pytest.mark.sanitized
 @pytest.mark.parametrize('way', ['stop', 'kill'])
 def test_a_broker_that_restarts_under_load_loses_nothing(restartable_broker, api, start_bridge, rng, note, way):
@@ -301,23 +273,6 @@ def test_a_wall_clock_that_jumps_loses_nothing_and_hurries_nothing(bus, api, sta
     assert len({line.raw[:11] for line in bridge.log.items()}) > 1  # another day: it did jump
 
 
-def test_where_copies_go_is_deleted_again_and_again_and_comes_back(bus, api, start_bridge, books, rng, note):
-    """What has nowhere to go is held until it has; nothing is acknowledged before."""
-    bridge = start_bridge(busy_config(bus, api.url)).ready()
-    load = Load(books, rng)
-    api.respond = load.respond
-    for _ in range(5):
-        bus.delete_queue('celadon.dead.instances')  # empty: what an administrator deletes is gone
-        with books.incident('RabbitMQ closes the channel, and confirmations with it', CONCURRENCY):
-            for rung in PARKS:
-                bus.delete_exchange(rung)
-            books.publish_events([load.event() for _ in range(100)])
-            books.wait_for_letters()
-    settle(bus, bridge, api, books)
-    note(books.balance(api.requests.items()))
-    assert bridge.lines('BRIDGE-DEAD-LETTER-QUEUE') and bridge.lines('BRIDGE-PARK-FAILED')
-
-
 def test_a_broker_that_takes_no_messages_gets_acknowledgements_and_what_needs_a_copy_is_held(
         bus, api, start_bridge, books, rng, note):
     """While RabbitMQ's memory is full, events are delivered; what is to be parked or to be a dead letter stays unacknowledged."""
@@ -366,15 +321,3 @@ def test_an_acknowledgement_that_is_lost_brings_no_second_request(bus, api, star
         settle(bus, bridge, api, books)
     assert len(api.requests) == 101
     books.balance(api.requests.items())
-
-
-def test_a_confirmation_that_is_lost_costs_a_second_copy_and_no_event(bus, api, start_bridge, books):
-    """The connection breaks between a dead letter and its confirmation; nobody knows whether it is there, so it is published again."""
-    with AmqpProxy(bus.broker.port) as proxy:
-        bridge = start_bridge(busy_config(bus, api.url, transport=bus.url(port=proxy.port))).ready()
-        lost = proxy.at('broker', 'basic.ack', cut_before, times=2)
-        with books.incident('confirmations that are lost', 5 * CONCURRENCY):
-            books.publish(100, name='odd', end=DEAD, body=b'odd')
-            lost.happened.wait_for(2)
-            settle(bus, bridge, api, books)
-    assert 2 <= books.balance(api.requests.items()).duplicates

@@ -35,31 +35,6 @@ def assert_each_arrived(requests, texts):
 
 
 @pytest.mark.sanitized
-def test_nothing_is_lost_or_acked_early_while_the_api_answers_503_is_stopped_and_started(bus, api, start_bridge, rng):
-    api.respond = lambda request: 503
-    bridge = start_bridge(bridge_config(bus.url(), patient_route(api.url))).ready()
-    texts = publish_events(bus, rng, 300)
-    api.requests.wait_for(100)
-
-    api.stop()
-    with SlammedDoor(api.port) as door:
-        door.connections.wait_for(10)
-        states = [bus.queue(name) for name in ('celadon', 'celadon.park.10s', 'celadon.park.1m')]
-        assert sum(state.ready + state.unacked for state in states) >= 300  # one is in two of them while it moves
-    api.respond = lambda request: 200
-    api.start()
-
-    api.answered.wait_for_each(texts, lambda request: request.status == 200 and request.key)
-    assert bridge.drain() == 0
-    again = assert_each_arrived(api.requests.items(), texts)
-    assert again == 0  # nothing went wrong after a 200
-    assert bus.queue('celadon')[:2] == (0, 0)
-    assert bus.queue('celadon.dead.instances').ready == 0
-    assert len(bridge.lines('BRIDGE-ROUTE-FAILING')) == 1
-    assert len(bridge.lines('BRIDGE-ROUTE-RECOVERED')) == 1
-
-
-@pytest.mark.sanitized
 def test_an_api_that_is_down_at_the_start_is_waited_for(bus, api, start_bridge):
     api.stop()
     bridge = start_bridge(bridge_config(bus.url(), patient_route(api.url))).ready()

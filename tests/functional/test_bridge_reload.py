@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """SIGHUP: another configuration takes the place of the one in force, at once and whole, or not at all."""
 
-import collections
 import os
 import threading
 
@@ -254,59 +253,3 @@ def test_other_files_that_change_all_the_time_do_not_keep_it_from_that(bus, api,
         done.set()
         writer.join()
     assert bridge.drain() == 0
-
-
-@pytest.mark.sanitized
-def test_reloads_under_load_lose_nothing_and_send_nothing_twice(bus, api, start_bridge, rng):
-    configs = [bridge_config(bus.url(), route(f'{api.url}/{n}', concurrency=concurrency, durable=True, max_attempts=100))
-               for n, concurrency in enumerate((2, 16, 8))]
-    failures = threading.Lock()
-
-    def respond(request):
-        with failures:
-            return rng.choice([200, 200, 200, 500, 409])
-
-    api.respond = respond
-    bridge = start_bridge(configs[0]).ready()
-    wanted = {f'id-{number}' for number in range(303)}
-
-    def publish():
-        for first in range(0, 300, 20):
-            bus.publish(*(notification(number) for number in range(first, first + 20)))
-
-    publisher = threading.Thread(target=publish)
-    publisher.start()
-    for turn in range(1, 10):
-        if turn == 5:
-            bridge.reload(f'{configs[0]}rotes: []\n', 'BRIDGE-RELOAD-FAILED')
-        bridge.reload(configs[turn % 3])
-        if turn <= 3:  # each is in force for long enough to be used, also if all others are through by now
-            bus.publish(notification(299 + turn))
-            api.answered.first(lambda request, path=f'/{turn % 3}': request.path == path)
-    publisher.join()
-    api.answered.wait_for_each(wanted, lambda request: request.key if request.status == 200 else None)
-
-    assert bridge.drain() == 0
-    delivered = collections.Counter(request.key for request in api.answered.items() if request.status == 200)
-    assert delivered == collections.Counter(wanted)
-    assert len({request.path for request in api.answered.items()}) == 3
-    assert bus.queue('celadon')[:2] == (0, 0)
-    assert bus.queue('celadon.dead.instances').ready == 0
-    assert '303 events delivered' in bridge.lines('BRIDGE-STOPPED')[0].text
-
-
-@pytest.mark.sanitized
-def test_reloads_under_load_keep_the_order(bus, api, start_bridge, rng):
-    configs = [bridge_config(bus.url(), route(f'{api.url}/{n}', concurrency=concurrency, durable=True, max_attempts=100, order='queue'))
-               for n, concurrency in enumerate((2, 16, 8))]
-    api.respond = lambda request: rng.choice([200, 200, 200, 500])  # one at a time
-    bridge = start_bridge(configs[0]).ready()
-    wanted = [f'id-{number}' for number in range(100)]
-    bus.publish(*(notification(number) for number in range(100)))
-    for turn in range(1, 5):
-        bridge.reload(configs[turn % 3])
-        api.answered.wait_for(20 * turn)
-
-    api.answered.wait_for_each(wanted, lambda request: request.key if request.status == 200 else None)
-    assert bridge.drain() == 0
-    assert [request.key for request in api.answered.items() if request.status == 200] == wanted
