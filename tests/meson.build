@@ -57,11 +57,9 @@ test('glib_test',
 shared_library('asyncio_agent', 'foreign/asyncio_agent.c', name_prefix: '', dependencies: celadon)
 
 # The bridge in all weathers of an API. What its clock, its chance and its connections are, is said by functions of its own in place of the
-# library's: see world/world.h.
-weather = executable('weather', 'weather/api.c', 'weather/goals.c', 'weather/history.c', 'weather/ideal.c', 'weather/main.c', 'weather/run.c',
-                     'weather/weather.c', 'world/world.c', link_args: quick_linker, include_directories: internal, dependencies: bridge)
-test('weather', weather, args: '--held', suite: ['bridge', 'not-for-valgrind'], timeout: 300)
-test('weather_goals', weather, args: '--ideal', suite: ['bridge', 'not-for-valgrind'], timeout: 300)
+# library's: see world/world.h. tools/test_weather.py runs it.
+executable('weather', 'weather/api.c', 'weather/goals.c', 'weather/history.c', 'weather/ideal.c', 'weather/main.c', 'weather/run.c',
+           'weather/weather.c', 'world/world.c', link_args: quick_linker, include_directories: internal, dependencies: bridge)
 
 # Bridges, a broker in memory and faults by seed, in the same world: see world/simulation.h.
 world_broker = static_library('world_broker', 'world/broker.c', 'world/vhost.c', include_directories: internal, dependencies: celadon)

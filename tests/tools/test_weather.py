@@ -20,3 +20,9 @@ def test_a_seed_repeats_a_run_to_the_byte(weather, load):
     assert len(first.splitlines()) > 300
     assert trace(weather, load, 1) == first
     assert trace(weather, load, 2) != first
+
+
+@pytest.mark.parametrize('who', ['--held', '--ideal'])
+def test_the_bridge_meets_the_goals_that_it_has_met_and_an_ideal_sender_all(who):
+    done = subprocess.run([PROGRAM, who], stdout=subprocess.PIPE, text=True, check=False)
+    assert done.returncode == 0, done.stdout

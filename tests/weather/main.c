@@ -27,7 +27,7 @@
 
 enum { RUNS_MAX = 20000, RUN_S_MAX = 300, PAIRS = 100 };
 
-/* What the bridge has learned: the unit tests try all goals of these. */
+/* What the bridge has learned: `make test` tries all goals of these. */
 static const struct {
         const char *weather, *load;
 } held[] = {
