@@ -229,6 +229,20 @@ static void expect_failures(bridge_rpc *rpc, const bridge_source_config *from)
                 rpc->expected[n++] = from->failures.all[i].class_name;
 }
 
+/* One queue may have delivered before the start failed. Its handlers have to end now, while there is the route that they use. */
+static int abandon_server(cel_ctx *ctx, bridge_rpc *rpc, int error)
+{
+        char why[512];
+        CEL_WITHIN_MS(ctx, 0);
+
+        snprintf(why, sizeof(why), "%s", cel_ctx_error_text(ctx, error));
+        if (rpc->server)
+                cel_rpc_server_drain(ctx, rpc->server);
+        cel_rpc_server_free(rpc->server);
+        free(rpc);
+        return cel_fail(ctx, error, "%s", why);
+}
+
 static int open_server(cel_ctx *ctx, bridge_inlet *inlet)
 {
         const bridge_route *route = inlet->source->route;
@@ -254,11 +268,8 @@ static int open_server(cel_ctx *ctx, bridge_inlet *inlet)
 
         if (r >= 0)
                 r = cel_rpc_server_start(ctx, rpc->server);
-        if (r < 0) {
-                cel_rpc_server_free(rpc->server);
-                free(rpc);
-                return r;
-        }
+        if (r < 0)
+                return abandon_server(ctx, rpc, r);
         inlet->rpc = rpc;
         return 0;
 }

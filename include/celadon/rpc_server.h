@@ -188,7 +188,8 @@ CEL_API int cel_rpc_server_new(cel_ctx *ctx, cel_transport *transport, const cel
  * begin again; while that goes on, wait for its end first.
  * Waits:  until the bus has accepted the consumers, the deadline or cancellation.
  * Errors: as cel_transport_declare_queue(); CEL_EBUSY when it is started; CEL_ECLOSED when it was stopped meanwhile.
- *         After any but CEL_EBUSY it counts as stopped, and may be started again. */
+ *         After any but CEL_EBUSY it counts as stopped, and may be started again. As after a stop, handlers may still run: one
+ *         queue may have delivered already. */
 CEL_API int cel_rpc_server_start(cel_ctx *ctx, cel_rpc_server *server);
 
 /* new and start in one, with one endpoint: the target's namespace and version, and these methods. */

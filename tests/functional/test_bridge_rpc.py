@@ -10,6 +10,7 @@ import amqp
 import pytest
 
 from parts import PATIENCE_S, Admin, FaultServer, Outcome, PythonCaller, bridge_config, faults, poll, route
+from parts.ledger import Casts
 from parts.proxy import AmqpProxy, hold
 
 EXCHANGE = 'x'  # of PythonCaller
@@ -304,3 +305,19 @@ def test_an_amqp_client_is_told_that_there_is_no_answer(bus, api, replying):
     assert reply.headers['x-celadon-status'] == 0 and 'connect' in reply.headers['x-celadon-error'].lower()
     assert replying.drain() == 0
     assert bus.queue('jobs')[:2] == (0, 0) and bus.queue(DEAD)[:2] == (0, 0)
+
+
+@pytest.mark.sanitized
+def test_a_stop_between_the_first_queue_of_a_server_and_its_next_gives_a_cast_back(bus, api, start_bridge):
+    bus.bind_queue('compute', exchange=EXCHANGE, keys=['compute'])
+    bus.publish(Casts.write('id-1', 'reboot', {}), exchange=EXCHANGE, key='compute')
+    with AmqpProxy(bus.broker.port) as proxy:
+        proxy.at('client', 'basic.consume', lambda pair, frame, rule: pair.send(frame.sender, frame.raw) or True)
+        second = proxy.at('client', 'basic.consume', hold)
+        bridge = start_bridge(bridge_config(bus.url(port=proxy.port), rpc(api)))
+        second.happened.wait_for(1)
+        poll(lambda: bus.queue('compute').unacked == 1, 'the delivery')
+        assert bridge.drain() == 0
+        second.release()
+    poll(lambda: bus.queue('compute').ready == 1, 'the cast in its queue')
+    assert len(api.requests) == 0
