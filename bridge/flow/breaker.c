@@ -83,11 +83,14 @@ static void slow_down(bridge_breaker *breaker, cel_time went, cel_time now)
         for (size_t i = 0; i < BRIDGE_BREAKER_MEMORY_S; i++)
                 rate = breaker->taken[i] > rate ? breaker->taken[i] : rate;
 
-        /* The last cut did not help, although no more goes since than the API has taken; or the API takes nothing at all. */
+        /* The last cut did not help, although no more goes since than the API has taken; or the API takes less for it, which
+         * one with a limit does not; or nothing at all. */
         bool is_vain = breaker->rate > 0 &&
-                       (breaker->rate <= rate || breaker->succeeded.ns < breaker->cut.ns) &&
+                       (breaker->rate <= rate || rate < less * breaker->most ||
+                        breaker->succeeded.ns < breaker->cut.ns) &&
                        went.ns > breaker->cut.ns && now.ns < breaker->cut.ns + STEADY_S * CEL_NS_PER_S;
         breaker->vain = is_vain ? breaker->vain + 1 : 0;
+        breaker->most = rate;
         if (breaker->vain == VAIN_MAX) {
                 breaker->rate = 0;
                 breaker->free_until = cel_time_add_ms(now, FREE_MS);

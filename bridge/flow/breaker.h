@@ -51,6 +51,7 @@ typedef struct bridge_breaker {
         bool is_wanted;
         cel_time next; /* when the next one may go */
         cel_time cut;  /* when the rate was lowered last */
+        double most;   /* that had been taken in a second, then */
 
         /* How often in a row that did not help; as it does not, the rate is left alone until then. */
         unsigned vain;

@@ -332,6 +332,29 @@ TEST(an_api_that_fails_by_chance_is_not_slowed_down_for_long)
         CHECK(slow < MINUTE / 10 * 2);
 }
 
+/* A third of the requests fails at any rate, and only now and then one that was refused is taken. */
+TEST(the_rate_does_not_sink_for_ever_where_cuts_are_far_apart)
+{
+        world w = world_new();
+        unsigned sent = 0;
+
+        for (unsigned ms = 0; ms < MINUTE; ms += 10) {
+                w.events[1] = (bridge_attempts){0};
+                bridge_breaker_want(&w.b, w.now);
+                if (due_ms(&w, 1) == 0 && ++sent % 3 == 0) {
+                        refuse(&w, 0);
+                } else if (due_ms(&w, 1) == 0) {
+                        take(&w, 1);
+                }
+                if (ms % 7000 == 6000) {
+                        take(&w, 0);
+                        w.events[0] = (bridge_attempts){0};
+                }
+                pass_ms(&w, 10);
+        }
+        CHECK_INT((int64_t)w.b.rate, 0);
+}
+
 TEST(after_an_outage_it_is_half_open_until_there_is_no_limit_any_more)
 {
         world w = world_new();
