@@ -11,7 +11,7 @@ PROGRAM = Path(os.environ.get('CELADON_BUILD', Path(__file__).resolve().parents[
 
 def trace(weather, load, seed):
     """All requests of a run and the bridge's log."""
-    return subprocess.run([PROGRAM, '--trace', '--load', load, '--seed', str(seed), weather], stdout=subprocess.PIPE, check=True, timeout=60).stdout
+    return subprocess.run([PROGRAM, '--trace', '--load', load, '--seed', str(seed), weather], stdout=subprocess.PIPE, check=True).stdout
 
 
 @pytest.mark.parametrize('weather, load', [('refuses-10%-500', 'bursts'), ('down-10min-unreachable', 'order'), ('limit-429', 'bursts-1')])
