@@ -5,6 +5,7 @@ KILLS = 100
 REQUESTS = 100000
 RELOADS = 200
 STALL_MS = 40
+RUNS = 1
 SEEDS = 200
 PREFIX = /usr/local
 
@@ -162,8 +163,9 @@ soak-memory: test-programs ## is nothing lost whichever allocation fails, and in
 soak-python: test-programs ## services on our driver for Python, under load and busy for minutes: a quarter of an hour
 	@CELADON_SOAK=1 CELADON_PATIENCE_S=600 /usr/bin/python3 -m pytest -q -n 4 tests/functional/test_python_load.py
 
-soak-tests: test-programs ## do functional tests pass on a busy machine, where everything stalls for STALL_MS=40 now and then?
-	@CELADON_STALL_MS=$(STALL_MS) CELADON_PATIENCE_S=60 /usr/bin/python3 -m pytest -q -n 6 --dist loadfile -m 'not newest' tests/functional
+soak-tests: test-programs ## do functional tests pass on a busy machine, where everything stalls for STALL_MS=40 now and then? RUNS=1 times; ONLY=word chooses some
+	@for run in $$(seq $(RUNS)); do CELADON_STALL_MS=$(STALL_MS) CELADON_PATIENCE_S=60 /usr/bin/python3 -m pytest -q -n 6 --dist loadfile \
+		-m 'not newest' -k '$(ONLY)' tests/functional || exit; done
 
 fuzz: ## run each fuzz target for SECONDS=60
 	@tools/setup build fuzz
