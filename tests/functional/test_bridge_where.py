@@ -5,7 +5,7 @@ import json
 import pytest
 
 from oracle import notification
-from parts import Admin, bridge_config, on_both_buses, process, route, run_program
+from parts import Admin, bridge_config, poll, on_both_buses, process, route, run_program
 
 LONG = {'backoff': {'base': '1h', 'cap': '1h'}}
 
@@ -49,7 +49,7 @@ def test_an_event_is_found_wherever_it_is(bus, api, start):
         (held,), text = where(bridge, name)
         assert (held['place'], held['because'], held['attempts'], held['error']) == ('in_hand', 'retry', 1, 'answered 500 and said {"status": 500}')
         assert 'waits for its next attempt until 20' in text
-    assert bus.queue('celadon.dead.instances').ready == 1
+    poll(lambda: bus.queue('celadon.dead.instances').ready == 1, 'the dead letter back in its queue')
     assert bridge.drain() == 0
 
 

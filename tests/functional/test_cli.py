@@ -14,7 +14,7 @@ import xml.etree.ElementTree as xml
 import pytest
 
 from oracle import notification
-from parts import PATIENCE_S, bridge_config, process, program, route, run_program
+from parts import PATIENCE_S, bridge_config, poll, process, program, route, run_program
 from parts.terminal import Terminal
 
 USAGE, CONFIG, OUTPUT = 64, 78, 74
@@ -372,7 +372,7 @@ def test_a_message_that_cannot_be_read_stays_where_it_is(bus):
     bus.publish('one', exchange='', key='work', **headers)
     done = run_program('bus', 'get', '--url', bus.url(), 'work')
     assert (done.stdout, done.stderr) == ('', 'celadon bus get: the next message of queue "work" cannot be read\n')
-    assert bus.queue('work').ready == 1
+    poll(lambda: bus.queue('work').ready == 1, 'the message back in its queue')
 
 
 @pytest.mark.parametrize('arguments', [['listen'], ['call', '--exchange', 'nova', '--topic', 'nobody', 'm'], ['bridge', 'explain', 'bridge.yaml', '-']])
