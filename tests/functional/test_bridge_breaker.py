@@ -170,6 +170,6 @@ def test_sigterm_ends_a_bridge_whose_breaker_is_open(bus, api, start_bridge):
     bus.publish(*(notification(number) for number in range(100)))
     bridge.wait_log('BRIDGE-ROUTE-OPEN')
     assert bridge.drain() == 0
-    parked = int(bridge.lines('BRIDGE-STOPPED')[0].text.split()[-3])
+    parked = bridge.times_parked()
     assert len(bus.take('celadon.park.10m', parked)) == parked
     assert bus.queue('celadon')[:2] == (100 - parked, 0)

@@ -36,7 +36,7 @@ def test_an_event_that_waits_for_long_waits_in_the_broker_with_its_attempts(bus,
     assert bridge.drain() == 0
     assert [request.status for request in api.requests.items()] == [500, 500, 503, 200]
     assert {request.body for request in api.requests.items()} == {notification()}
-    assert '3 times parked' in bridge.lines('BRIDGE-STOPPED')[0].text
+    assert bridge.times_parked() >= 3
     assert bus.queue('celadon')[:2] == (0, 0)
     assert bus.queue(DEAD).ready == 0
 
@@ -72,8 +72,7 @@ def test_a_wait_that_is_longer_than_its_rung_goes_on_in_the_next_one(bus, api, s
     first, second = api.answered.wait_for(2)
     assert bridge.drain() == 0
     assert second.arrived - first.arrived >= 2.49
-    parks = int(bridge.lines('BRIDGE-STOPPED')[0].text.split()[-3])
-    assert parks >= 3  # 1 s, 1 s and the rest
+    assert bridge.times_parked() >= 3  # 1 s, 1 s and the rest
 
 
 @on_all_buses

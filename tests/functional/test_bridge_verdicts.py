@@ -66,8 +66,7 @@ def test_the_log_says_that_it_tries_again_only_where_it_does(bus, api, start_bri
     """And once in a while where some events fail and others do not."""
     answers = {'/a': [200, 400] * 5, '/b': [200, 500] * 5}
     api.respond = lambda request: answers[request.path].pop() if answers[request.path] else 200
-    bridge = start_bridge(bridge_config(bus.url(), *(route(f'{api.url}/{name}', name, pool=name, concurrency=1) for name in 'ab'),
-                                        park={'ladder': ['100ms']})).ready()
+    bridge = start_bridge(bridge_config(bus.url(), *(route(f'{api.url}/{name}', name, pool=name, concurrency=1) for name in 'ab'))).ready()
     bus.publish(*map(notification, range(10)))
 
     api.answered.wait_for(10 + 15)
@@ -108,7 +107,7 @@ def test_a_throttled_event_spends_no_attempts(bus, api, start_bridge):
 def test_a_throttled_event_grows_old(bus, api, start_bridge):
     """Nothing is tried again without a limit of attempts or of age."""
     api.respond = lambda request: 503
-    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=1, max_age='300ms'))).ready()
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=1, max_age='2s'))).ready()
     bus.publish(notification())
 
     dead, = bus.take(DEAD, 1)

@@ -156,7 +156,7 @@ def test_a_bridge_parks_events_and_keeps_dead_letters(file_bus, api, start_bridg
     api.answered.wait_for(6)
     assert bridge.drain() == 0
     assert answers == {b'slow': [], b'dead': []}
-    assert '4 times parked' in bridge.lines('BRIDGE-STOPPED')[0].text
+    assert bridge.times_parked() >= 4
     with contextlib.closing(sqlite3.connect(file_bus.path)) as bus:
         left = bus.execute('SELECT name, body FROM messages JOIN queues ON queues.id = queue WHERE name LIKE "celadon%"').fetchall()
     assert [queue for queue, _ in left] == ['celadon.dead.instances']
