@@ -280,6 +280,7 @@ def test_a_deleted_dead_letter_queue_is_declared_again_and_no_dead_letter_is_los
     assert bus.take(DEAD, 1)[0].body == b'bad 2'
     assert bus.queue(DEAD).durable
     assert bridge.drain() == 0
+    assert bridge.lines('BRIDGE-DEAD-LETTER-QUEUE')
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
