@@ -57,7 +57,7 @@ test('glib_test',
 shared_library('asyncio_agent', 'foreign/asyncio_agent.c', name_prefix: '', dependencies: celadon)
 
 # The bridge in all weathers of an API. What its clock, its chance and its connections are, is said by functions of its own in place of the
-# library's: see world/world.h. tools/test_weather.py runs it.
+# library's: see world/world.h. tests/tools/test_weather.py runs it.
 executable('weather', 'weather/api.c', 'weather/goals.c', 'weather/history.c', 'weather/ideal.c', 'weather/main.c', 'weather/run.c',
            'weather/weather.c', 'world/world.c', link_args: quick_linker, include_directories: internal, dependencies: bridge)
 

@@ -51,7 +51,7 @@ typedef struct bridge_breaker {
         bool is_wanted;
         cel_time next; /* when the next one may go */
         cel_time cut;  /* when the rate was lowered last */
-        double most;   /* that had been taken in a second, then */
+        double most;   /* the most that the API had taken in one second before that cut */
 
         /* How often in a row that did not help; as it does not, the rate is left alone until then. */
         unsigned vain;

@@ -7,8 +7,7 @@ import time
 import pytest
 
 from oracle import notification
-from parts import Admin, Gate, bridge_config, route, value
-from parts.waiting import poll
+from parts import Admin, Gate, bridge_config, poll, route, value
 
 
 def keys(count):
@@ -74,7 +73,7 @@ def test_what_waits_for_the_rate_of_a_server_waits_in_its_queue(bus, api, start_
 
     api.answered.wait_for(4)
     assert bridge.drain() == 0
-    assert ' 0 times parked' in bridge.lines('BRIDGE-STOPPED')[0].text
+    assert bridge.times_parked() == 0
 
 
 def test_an_adaptive_route_finds_out_what_the_api_can_take(bus, api, start_bridge):

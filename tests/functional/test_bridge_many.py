@@ -8,7 +8,7 @@ import pytest
 
 from parts import PATIENCE_S, bridge_config, on_both_buses, route, run_program
 
-AT_ONCE = 700  # more than were once fetched ahead; a process may have 1,024 descriptors only
+AT_ONCE = 700  # each takes a descriptor, of which a process may have 1,024 only
 BODY = b'{}'
 
 

@@ -8,12 +8,6 @@ import pytest
 from oracle import message_id, notification, sent_texts
 from parts import Publisher, SlammedDoor, bridge_config, poll, random_event, route
 
-PATIENT = {'max_attempts': 200, 'backoff': {'base': '20ms', 'cap': '200ms'}}
-
-
-def patient_route(url, **settings):
-    return route(url, **{**PATIENT, **settings})
-
 
 def publish_events(bus, rng, count, durable=False):
     """Publish matching events; returns their texts by message id."""
@@ -37,7 +31,7 @@ def assert_each_arrived(requests, texts):
 @pytest.mark.sanitized
 def test_an_api_that_is_down_at_the_start_is_waited_for(bus, api, start_bridge):
     api.stop()
-    bridge = start_bridge(bridge_config(bus.url(), patient_route(api.url))).ready()
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, max_attempts=200, backoff={'base': '20ms', 'cap': '200ms'}))).ready()
     bus.publish(*(notification(number) for number in range(10)))
     bridge.wait_log('BRIDGE-ROUTE-FAILING')
     api.start()

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from oracle import notification
-from parts import Admin, bridge_config, poll, on_both_buses, process, route, run_program
+from parts import Admin, bridge_config, on_both_buses, poll, process, route, run_program
 
 LONG = {'backoff': {'base': '1h', 'cap': '1h'}}
 

@@ -154,7 +154,7 @@ class Bridge:
         return [line for line in self.log.items(start) if line.id == log_id]
 
     def times_parked(self):
-        """As it says at its end. An event that comes back before its turn is parked once more, so tests know a least number only."""
+        """As it says at its end. An event that comes back before its turn is parked once more."""
         return int(self.lines('BRIDGE-STOPPED')[0].text.split()[-3])
 
     def terminate(self):
