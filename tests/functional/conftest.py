@@ -49,7 +49,7 @@ def rng(request):
 
 @pytest.fixture(scope='session')
 def broker():
-    with RabbitMQ() as broker:
+    with RabbitMQ(frugal=True) as broker:
         yield broker
 
 
@@ -66,7 +66,7 @@ def newest_broker(request):
     if os.environ.get('CELADON_BROKER') == releases.NEWEST:
         yield request.getfixturevalue('broker')
         return
-    with RabbitMQ(version=releases.NEWEST) as broker:
+    with RabbitMQ(version=releases.NEWEST, frugal=True) as broker:
         yield broker
 
 

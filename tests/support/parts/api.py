@@ -152,7 +152,7 @@ class Api:
             os.unlink(socket_path)
         self._uwsgi = self._spawn(['uwsgi', '--plugin', 'python3', '--wsgi-file', APPLICATION, '--socket', socket_path,
                                    '--chmod-socket=600', '--processes', '1', '--threads', str(THREADS), '--need-app',
-                                   '--disable-logging'], CELADON_RECORDER=self._recorder_path)
+                                   '--disable-logging', '--no-site'], CELADON_RECORDER=self._recorder_path)
         self._applications_started.wait_for(known + 1)
         self._nginx = self._spawn(['nginx', '-p', self._folder, '-c', os.path.join(self._folder, 'nginx.conf')])
         self.log.first(lambda line: 'start worker process ' in line, begun, what='nginx to start')

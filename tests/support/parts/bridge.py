@@ -52,7 +52,7 @@ def route(url, name='instances', durable=False, priorities=('info', 'error'), po
     return {key: value for key, value in result.items() if value is not None}
 
 
-class _PlainDumper(yaml.SafeDumper):
+class _PlainDumper(yaml.CSafeDumper):
     def ignore_aliases(self, data):
         return True  # what occurs twice is written twice
 

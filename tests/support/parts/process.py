@@ -3,6 +3,7 @@
 
 import atexit
 import fcntl
+import functools
 import os
 import pathlib
 import random
@@ -23,7 +24,6 @@ NOBODY = ['setpriv', '--reuid=nobody', '--clear-groups', '--inh-caps=+dac_read_s
 
 _guard = None
 _guard_lock = threading.Lock()
-_folder = None  # all others are in it
 _ports_given = set()
 _port_locks = None  # a file with a byte for each port
 
@@ -46,14 +46,19 @@ def _dismiss_guard():
     _guard.wait()
 
 
-def make_folder(owner=None):
+@functools.cache
+def _top_folder(in_memory):
+    """All others are in it. A container may have little shared memory."""
+    has_room = in_memory and os.access('/dev/shm', os.W_OK) and shutil.disk_usage('/dev/shm').free > 2**32
+    folder = tempfile.mkdtemp(prefix='celadon-', dir='/dev/shm' if has_room else None)
+    os.chmod(folder, 0o755)
+    _tell_guard(f'folder {folder}')
+    return folder
+
+
+def make_folder(owner=None, in_memory=False):
     """A temporary folder, which any user may enter. It is removed when this process ends."""
-    global _folder
-    if _folder is None:
-        _folder = tempfile.mkdtemp(prefix='celadon-')
-        os.chmod(_folder, 0o755)
-        _tell_guard(f'folder {_folder}')
-    path = tempfile.mkdtemp(dir=_folder)
+    path = tempfile.mkdtemp(dir=_top_folder(in_memory))
     os.chmod(path, 0o755)
     give_to(owner, path)
     return path

@@ -39,6 +39,8 @@ QueueState = namedtuple('QueueState', 'ready unacked consumers durable')
 
 START_S = 4 * PATIENCE_S  # one takes 5 to 15 on a quiet machine; the three of a cluster start at the same time, and join one after the other
 
+FEW_THREADS = '+S 1:1 +SDcpu 1:1 +SDio 2 +stbt u'  # several brokers share the processors, so none is bound to one
+
 PLUGINS = '[rabbitmq_auth_mechanism_ssl, rabbitmq_consistent_hash_exchange, rabbitmq_event_exchange{}].\n'
 
 Message = namedtuple('Message', 'body headers properties routing_key')
@@ -133,11 +135,13 @@ class RabbitMQ:
     def new_name(cls):
         return f'celadon-{os.getpid()}-{next(cls._numbers)}@localhost'
 
-    def __init__(self, name=None, realm=None, version=os.environ.get('CELADON_BROKER', releases.OWN), port=None):
-        """`version` is one of releases.BROKERS, or None for what this machine has."""
+    def __init__(self, name=None, realm=None, version=os.environ.get('CELADON_BROKER', releases.OWN), port=None, frugal=False):
+        """`version` is one of releases.BROKERS, or None for what this machine has. A `frugal` one has its data in memory and one scheduler: a
+        virtual host with a bridge's queues then takes a third less of its CPU time. That is for tests, and not for measuring."""
+        self._threads = FEW_THREADS if frugal else ''
         self.version = version
         self._release = releases.prepare(releases.BROKERS[version] if version else None)
-        self._folder = process.make_folder(OWNER)
+        self._folder = process.make_folder(OWNER, in_memory=frugal)
         self._node = None
         self._shell_lock = threading.Lock()
         self._vhosts = itertools.count(1)
@@ -331,7 +335,7 @@ class RabbitMQ:
             'RABBITMQ_GENERATED_CONFIG_DIR': within('generated'),
             'RABBITMQ_FEATURE_FLAGS_FILE': within('feature_flags'),
             'RABBITMQ_ENABLED_PLUGINS_FILE': within('plugins'),
-            'RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS': '-kernel inet_dist_use_interface {127,0,0,1}',
+            'RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS': f'-kernel inet_dist_use_interface {{127,0,0,1}} {self._threads}',
         }
 
     def _write_files(self):

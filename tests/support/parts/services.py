@@ -50,7 +50,7 @@ def _start_at(url: urllib.parse.SplitResult, source: dict) -> None:
 def start_services(config: str) -> None:
     """Have all be there that the notifications of a bridge's configuration come from, unless it says that they are durable. What is
     there already stays as it is. If a broker is away, nothing is declared there."""
-    settings = yaml.safe_load(config)
+    settings = yaml.load(config, yaml.CSafeLoader)
     for route in settings['routes']:
         source = route['from'].get('notifications')
         if source and not source.get('durable'):

@@ -17,11 +17,12 @@ class TookTooLong(AssertionError):
 
 def poll(holds, what, seconds=PATIENCE_S):
     """Wait until `holds()`, where nothing tells of it."""
-    until = time.monotonic() + seconds
+    begun = time.monotonic()
     while not holds():
-        if time.monotonic() > until:
+        waited = time.monotonic() - begun
+        if waited > seconds:
             raise TookTooLong(f'waited for {what}, not within {seconds} s')
-        time.sleep(0.01)
+        time.sleep(min(0.01 + waited / 10, 0.1))  # to ask a broker costs it milliseconds
 
 
 class Feed:
