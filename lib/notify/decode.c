@@ -37,16 +37,20 @@ static bool looks_like_json(const char *text, size_t n)
 }
 
 /* a->why says already why it has no text, if it has none. */
-static int open_as_is(cel__arrival *a, cel__on_demand *on_demand, cel_notification *ret_notification)
+static int open_as_is(cel__arrival *a, cel__reading how, cel__on_demand *on_demand,
+                      cel_notification *ret_notification)
 {
         const cel_message *message = a->delivery.message, unwrapped = cel__body_of_value(message);
         bool is_text = !*a->why, is_json = is_text && looks_like_json(a->body, a->body_bytes);
-        bool is_unparsed = is_json && on_demand->too_large;
         json_t *json = NULL;
+        int r = !is_json ? CEL_EDECODE
+                : on_demand->too_large
+                        ? 0
+                        : cel__json_read(a->body, a->body_bytes, "the body",
+                                         how == CEL__READ_AS_IS ? &json : NULL, a->why, sizeof(a->why));
 
-        if (is_json && !is_unparsed &&
-            cel__json_read(a->body, a->body_bytes, "the body", &json, a->why, sizeof(a->why)) == CEL_ENOMEM)
-                return CEL_ENOMEM;
+        if (r == CEL_ENOMEM)
+                return r;
         if (is_text && !is_json)
                 snprintf(a->why, sizeof(a->why), "the body is no JSON object or array");
         a->envelope = (cel__envelope){.version = 1, .values = json};
@@ -62,11 +66,11 @@ static int open_as_is(cel__arrival *a, cel__on_demand *on_demand, cel_notificati
                 .text = unwrapped.body,
                 .text_bytes = unwrapped.body_bytes,
                 .raw = message,
-                .on_demand = is_unparsed ? on_demand : NULL,
+                .on_demand = r >= 0 && !json ? on_demand : NULL,
                 .body = is_text ? a->body : NULL,
                 .body_bytes = is_text ? a->body_bytes : 0,
                 .coding = is_text && a->body == unwrapped.body ? NULL : cel__text_coding(message),
-                .unreadable = json || is_unparsed ? NULL : a->why};
+                .unreadable = r >= 0 ? NULL : a->why};
         return 0;
 }
 
@@ -74,7 +78,7 @@ static int open_as_is(cel__arrival *a, cel__on_demand *on_demand, cel_notificati
 
 int cel__notification_unpack(cel__arrival *a, cel__reading how)
 {
-        if (how != CEL__READ_AS_IS)
+        if (how < CEL__READ_AS_IS)
                 return cel__arrival_unpack(a);
         const cel_message unwrapped = cel__body_of_value(a->delivery.message);
         a->body = unwrapped.body;
@@ -87,7 +91,7 @@ int cel__notification_unpack(cel__arrival *a, cel__reading how)
 
 size_t cel__notification_cost(const cel__arrival *a, cel__reading how)
 {
-        return how == CEL__READ_AS_IS && !looks_like_json(a->body, a->body_bytes)
+        return how >= CEL__READ_AS_IS && !looks_like_json(a->body, a->body_bytes)
                        ? 0
                        : cel__json_cost(a->body, a->body_bytes);
 }
@@ -96,7 +100,7 @@ int cel__notification_open(cel__arrival *a, cel__reading how, cel__on_demand *on
                            cel_notification *ret_notification)
 {
         on_demand->envelope = &a->envelope;
-        return how == CEL__READ_AS_IS ? open_as_is(a, on_demand, ret_notification)
+        return how >= CEL__READ_AS_IS ? open_as_is(a, how, on_demand, ret_notification)
                                       : open_notification(a, how, on_demand, ret_notification);
 }
 
@@ -111,7 +115,9 @@ int cel_notification_parse(const cel_notification *notification, const json_t **
                 return CEL_EFULL;
         json_t **parsed = &on_demand->envelope->values;
         if (!*parsed) /* it has been read before, so only memory can fail */
-                cel__json_read(notification->text, notification->text_bytes, "", parsed, NULL, 0);
+                cel__json_read(notification->body ? notification->body : notification->text,
+                               notification->body ? notification->body_bytes : notification->text_bytes, "",
+                               parsed, NULL, 0);
         *ret_message = *parsed;
         return *parsed ? 0 : CEL_ENOMEM;
 }

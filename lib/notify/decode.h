@@ -11,7 +11,8 @@
 typedef enum cel__reading {
         CEL__READ_PARSED,
         CEL__READ_ON_DEMAND, /* see parse_on_demand in cel_notification_listener_options */
-        CEL__READ_AS_IS,     /* it need be no notification */
+        CEL__READ_AS_IS,     /* from here on, it need be no notification */
+        CEL__READ_AS_IS_ON_DEMAND,
 } cel__reading;
 
 /* What is needed to parse a notification later. */
@@ -21,7 +22,7 @@ typedef struct cel__on_demand {
         void (*on_forget)(struct cel__on_demand *on_demand); /* what was parsed is gone; NULL: nobody cares */
 } cel__on_demand;
 
-/* As cel__arrival_unpack(). With CEL__READ_AS_IS the body is the message's text, as cel__text_find() has it: if there is none, that is no
+/* As cel__arrival_unpack(). Taken as it is, the body is the message's text, as cel__text_find() has it: if there is none, that is no
  * error, and arrival->why says so. */
 int cel__notification_unpack(cel__arrival *arrival, cel__reading how);
 

@@ -134,9 +134,12 @@ static int listener_new(cel_ctx *ctx, cel_transport *transport, const cel_notifi
         if (o->serializer)
                 listener->serializer = *o->serializer;
         listener->allow_requeue = o->allow_requeue;
-        listener->reading = o->queues_n > 0 && !o->queues_are_notifications           ? CEL__READ_AS_IS
-                            : o->parse_on_demand && !o->endpoints_n && !o->serializer ? CEL__READ_ON_DEMAND
-                                                                                      : CEL__READ_PARSED;
+        bool may_wait = !o->endpoints_n && !o->serializer; /* they look at the values */
+        if (o->queues_n > 0 && !o->queues_are_notifications)
+                listener->reading = o->queues_on_demand && may_wait ? CEL__READ_AS_IS_ON_DEMAND
+                                                                    : CEL__READ_AS_IS;
+        else
+                listener->reading = o->parse_on_demand && may_wait ? CEL__READ_ON_DEMAND : CEL__READ_PARSED;
         listener->concurrency = o->concurrency ? o->concurrency : batches ? 1 : CONCURRENCY_DEFAULT;
         listener->batch_size = batches ? o->batch_size : 1;
         listener->batch_timeout_ms = short_window ? o->batch_timeout_ms : CEL__INTAKE_MS_MAX;

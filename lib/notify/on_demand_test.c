@@ -100,3 +100,25 @@ TEST(a_notification_that_is_too_large_to_be_parsed_has_its_strings_whatever_is_i
         open_as(&o, &message, CEL__READ_PARSED);
         CHECK_INT(o.r, CEL_EFULL);
 }
+
+TEST(a_message_that_is_taken_as_it_is_and_parsed_on_demand_is_the_same)
+{
+        static const char *const bodies[] = {
+                "{\"a\": [1, NaN]}", "\xef\xbb\xbf[1]", "{\"a\": 1", "5", "text", ""};
+
+        for (size_t i = 0; i < sizeof(bodies) / sizeof(bodies[0]); i++) {
+                const cel_message message = {.body = bodies[i], .body_bytes = strlen(bodies[i])};
+                opened left = {0}, parsed = {0};
+                const json_t *json;
+
+                open_as(&left, &message, CEL__READ_AS_IS_ON_DEMAND);
+                open_as(&parsed, &message, CEL__READ_AS_IS);
+                CHECK(!left.notification.message && !left.arrival.envelope.values);
+                CHECK_INT(cel_notification_parse(&left.notification, &json), 0);
+                CHECK(i < 2 ? json_equal(json, parsed.notification.message) : !json);
+                CHECK_INT(left.notification.unreadable != NULL, i >= 2);
+                CHECK_STR(left.arrival.why, parsed.arrival.why);
+                cel__arrival_fini(&left.arrival);
+                cel__arrival_fini(&parsed.arrival);
+        }
+}

@@ -26,10 +26,11 @@ int cel__json_read(const char *text, size_t n, const char *what, json_t **ret_js
         cel__json_reader reader;
 
         cel__json_reader_init(&reader, text, n, CEL__JSON_PYTHON, CEL__JSON_DEPTH_MAX);
-        json_t *json = cel__json_load(&reader);
-        if (!json)
+        json_t *json = ret_json ? cel__json_load(&reader) : NULL;
+        if (ret_json ? !json : cel__json_check(&reader) < 0)
                 return explain_failure(&reader, what, why, why_bytes);
-        *ret_json = json;
+        if (ret_json)
+                *ret_json = json;
         return 0;
 }
 

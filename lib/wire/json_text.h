@@ -17,7 +17,8 @@
 /* jansson prints and frees by recursion, and a task's stack is small. No message comes near it. */
 enum { CEL__JSON_DEPTH_MAX = 100 };
 
-/* Make a value of the `n` bytes of `text`; on failure, `why` is a sentence that begins with `what`.
+/* Make a value of the `n` bytes of `text`, or only check them if `ret_json` is NULL. On failure, `why` is a sentence that begins
+ * with `what`.
  * Owns:   *ret_json is yours.
  * Errors: CEL_EDECODE (no JSON, nested too deep), CEL_ENOMEM. */
 int cel__json_read(const char *text, size_t n, const char *what, json_t **ret_json, char *why,
