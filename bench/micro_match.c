@@ -17,6 +17,7 @@ static bridge_match_index *index_of_all;
 
 static cel_message messages[EVENTS];
 static bridge_event events[EVENTS];
+static bridge_text items[EVENTS];
 
 static void make_matches(const char *condition)
 {
@@ -50,6 +51,7 @@ static void make_events(void)
                 micro_expect(cel_notification_decode(&messages[i], false, why, sizeof(why), &decoded),
                              "event");
                 events[i].notification = cel_decoded_notification_get(decoded);
+                events[i].items = &items[i];
         }
 }
 

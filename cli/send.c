@@ -8,6 +8,7 @@
 #include "bridge/inspect/explain.h"
 #include "bridge/inspect/sample.h"
 #include "bridge/inspect/tap.h"
+#include "bridge/text/json.h"
 #include <celadon/celadon.h>
 
 #include <stdlib.h>
@@ -137,11 +138,9 @@ static bool find_address(const cli_verb *verb, job *j)
         const bridge_route_config *route = j->route;
         if (!find_broker(verb, j, route->from.transport))
                 return false;
-        json_t *body = json_loadb(message->body ? message->body : "", message->body_bytes, 0, NULL);
-        const char *priority = json_string_value(json_object_get(body, "priority"));
+        cel_auto_free char *priority = bridge_member_text(message->body, message->body_bytes, "priority");
         int r = bridge_address_of(route, j->routing_key ? j->routing_key : message->routing_key, priority,
                                   &j->address, why, sizeof(why));
-        json_decref(body);
         if (r < 0)
                 cli_say(verb, "route \"%s\": %s (--routing-key)", route->name, why);
         return r >= 0;

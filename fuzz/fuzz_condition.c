@@ -25,19 +25,20 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         memset(value, 'a', sizeof(value) - 1);
         for (unsigned i = 0; i < 3; i++) {
                 const char *values[] = {"", "12.5", value};
-                json_t *message = json_pack("{s:s, s:i, s:s%, s:[]}", "a", values[i], "b", 42, "c", "x\0y",
-                                            (size_t)3, "d");
+                cel_auto_free char *json = NULL;
+                int json_n = asprintf(&json, "{\"a\": \"%s\", \"b\": 42, \"c\": \"x\\u0000y\", \"d\": []}",
+                                      values[i]);
                 cel_message raw = {.exchange = values[i], .routing_key = "a.b", .queue = "q"};
                 cel_notification event = {.message_id = "id",
                                           .event_type = values[i],
                                           .priority = "INFO",
-                                          .message = message,
+                                          .text = json,
+                                          .text_bytes = (size_t)json_n,
                                           .raw = &raw};
 
-                MUST(message);
+                MUST(json_n > 0);
                 r = bridge_condition_holds(c, &(bridge_event){.notification = &event, .route = "r"});
                 MUST(r == 0 || r == 1);
-                json_decref(message);
         }
         return 0;
 }

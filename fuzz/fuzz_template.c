@@ -82,16 +82,17 @@ static void check_kind(const char *text, bridge_template_kind kind, const bridge
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
         cel_auto_free char *text = strndup((const char *)data, n);
-        json_t *message = json_loads(document, JSON_ALLOW_NUL, NULL);
         cel_message raw = {.exchange = "nova"};
-        cel_notification notification = {
-                .message_id = "id", .event_type = "a/b", .message = message, .raw = &raw};
+        cel_notification notification = {.message_id = "id",
+                                         .event_type = "a/b",
+                                         .text = document,
+                                         .text_bytes = strlen(document),
+                                         .raw = &raw};
         bridge_event event = {.notification = &notification, .route = "r"};
 
-        MUST(text && message);
+        MUST(text);
         check_kind(text, BRIDGE_TEMPLATE_TEXT, &event);
         check_kind(text, BRIDGE_TEMPLATE_URL, &event);
         check_kind(text, BRIDGE_TEMPLATE_DATA, &event);
-        json_decref(message);
         return 0;
 }

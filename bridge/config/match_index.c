@@ -40,8 +40,7 @@ struct bridge_match_index {
         size_t words;      /* of each set of matches, which has a bit for each */
         uint64_t *always;  /* owned; asked about each event */
         uint64_t *readers; /* owned; asked if the body cannot be read */
-        bool has_readers;
-        entry *entries; /* owned; in the order of compare_entries() */
+        entry *entries;    /* owned; in the order of compare_entries() */
         size_t entries_n;
         section *sections; /* owned */
         size_t sections_n;
@@ -154,10 +153,8 @@ static int file_match(bridge_match_index *index, const counters *c, const bridge
                 return 0;
         }
         for (size_t i = 0; i <= rarest; i++)
-                if (get_demand(match, i).field->kind == BRIDGE_FIELD_JSON) {
+                if (get_demand(match, i).field->kind == BRIDGE_FIELD_JSON)
                         add_to_set(index->readers, at);
-                        index->has_readers = true;
-                }
         bridge_demand demand = get_demand(match, rarest);
 
         return add_entries(index, &demand, at);
@@ -303,23 +300,14 @@ static int find_by_field(const section **s, const section *end, const bridge_eve
         return r;
 }
 
-/* Returns 1 or 0. */
-static int can_read_body(const bridge_event *event)
-{
-        const json_t *message;
-        int r = event->notification->unreadable ? CEL_EFULL
-                                                : cel_notification_parse(event->notification, &message);
-
-        return r >= 0 ? 1 : r == CEL_EFULL ? 0 : r;
-}
-
 static int find(const bridge_match_index *index, const bridge_event *event, uint64_t *found)
 {
         const section *s = index->sections, *end = s + index->sections_n;
-        int r = index->has_readers ? can_read_body(event) : 1;
+        bool is_closed = event->notification->unreadable || bridge_event_is_too_large(event);
+        int r = 0;
 
         memcpy(found, index->always, index->words * sizeof(*found));
-        for (size_t i = 0; i < index->words && r == 0; i++)
+        for (size_t i = 0; i < index->words && is_closed; i++)
                 found[i] |= index->readers[i];
         while (s < end && r >= 0) {
                 r = find_by_field(&s, end, event, found);

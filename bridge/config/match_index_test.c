@@ -188,7 +188,7 @@ static json_t *make_random_json(fixture_random *random)
 
 typedef struct random_event {
         cel_headers *headers;
-        json_t *message;
+        char *text;
         cel_message raw;
         cel_notification notification;
         bridge_message plain;
@@ -199,8 +199,10 @@ static void make_random_event(fixture_random *random, random_event *e)
 {
         static const char enclosed[] = "{\"event_type\": \"a.b\", \"a\": 1.5, \"list\": [\"a\"]}";
 
-        *e = (random_event){.message = json_pack("{s:o, s:[o]}", "a", make_random_json(random), "list",
-                                                 make_random_json(random))};
+        json_auto_t *message =
+                json_pack("{s:o, s:[o]}", "a", make_random_json(random), "list", make_random_json(random));
+
+        *e = (random_event){.text = json_dumps(message, 0)};
         CHECK_INT(cel_headers_new(&e->headers), 0);
         CHECK_INT(cel_headers_set_str(e->headers, fixture_random_below(random, 2) ? "x-tenant" : "X-Tenant",
                                       PICK(random, values)),
@@ -215,19 +217,16 @@ static void make_random_event(fixture_random *random, random_event *e)
                 .publisher_id = fixture_random_below(random, 2) ? PICK(random, values) : NULL,
                 .priority = PICK(random, values),
                 .message_id = PICK(random, values),
-                .text = "a",
-                .text_bytes = 1,
-                .message = e->message,
+                .text = e->text,
+                .text_bytes = strlen(e->text),
                 .raw = &e->raw};
         e->event = (bridge_event){.notification = &e->notification, .route = PICK(random, values)};
         unsigned kind = fixture_random_below(random, 5);
         if (kind == 0) {
-                e->notification.message = NULL;
                 e->notification.unreadable = "it is no JSON";
         } else if (kind == 1) { /* a notification in a plain message */
                 e->notification.body = enclosed;
                 e->notification.body_bytes = strlen(enclosed);
-                e->notification.message = NULL;
                 e->plain.is_notification = true;
                 e->event.message = &e->plain;
         }
@@ -236,7 +235,7 @@ static void make_random_event(fixture_random *random, random_event *e)
 static void free_random_event(random_event *e)
 {
         cel_headers_free(e->headers);
-        json_decref(e->message);
+        free(e->text);
 }
 
 TEST(nobody_who_would_match_or_refuse_an_event_is_left_out)
@@ -290,16 +289,14 @@ TEST(an_event_finds_its_match_by_what_is_rare)
                 add_condition(match, text);
                 add_condition(match, "priority eq info");
         }
-        json_t *message = json_loads("{\"payload\": {\"tenant\": 42.5}}", 0, NULL);
-        n.message = message;
+        n.text = "{\"payload\": {\"tenant\": 42.5}}";
+        n.text_bytes = strlen(n.text);
         finds f = find(&m, &event);
         CHECK_INT(f.n, 1);
         CHECK(f.has[42]);
 
-        n.message = NULL;
         n.unreadable = "it is no JSON";
         CHECK_INT(find(&m, &event).n, MATCHES_MAX);
-        json_decref(message);
         free_matches(&m);
 }
 

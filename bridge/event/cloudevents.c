@@ -116,26 +116,34 @@ static int check_needed(const bridge_cloudevent *ce, char *why)
         return 0;
 }
 
-static const char *context(const json_t *message, const char *key)
+/* Add the first of the notification's `members` that is a text, or else `otherwise`, which may be NULL. */
+static int add_member(bridge_cloudevent *ce, const char *name, char **members, const char *otherwise,
+                      const bridge_event *event, char *why)
 {
-        return json_string_value(json_object_get(message, key));
+        for (; *members; members++) {
+                bridge_value value;
+                int r = bridge_event_find(event, &(bridge_pointer){members, 1}, &value);
+                bool is_text = cel__json_is_text(&value.json);
+
+                if (is_text)
+                        r = add(ce, name, value.text, why);
+                bridge_value_fini(&value);
+                if (r < 0 || is_text)
+                        return r;
+        }
+        return add(ce, name, otherwise, why);
 }
 
 static int add_extensions(bridge_cloudevent *ce, const bridge_event *event, char *why)
 {
         char priority[32], room[BRIDGE_CLOUD_ID_BYTES];
-        const json_t *message;
         size_t n = 0;
-        int r = cel_notification_parse(event->notification, &message);
+        int r = add_member(ce, "ce-openstackproject",
+                           (char *[]){"_context_project_id", "_context_tenant", NULL}, NULL, event, why);
 
-        if (r < 0)
-                return r;
-        const char *project = context(message, "_context_project_id");
-        r = add(ce, "ce-openstackproject", project ? project : context(message, "_context_tenant"), why);
-        const char *id = context(message, "_context_request_id");
         if (r >= 0)
-                r = add(ce, "ce-openstackrequestid",
-                        id ? id : bridge_find_cloud_id(event->notification, room), why);
+                r = add_member(ce, "ce-openstackrequestid", (char *[]){"_context_request_id", NULL},
+                               bridge_find_cloud_id(event->notification, room), event, why);
         for (const char *c = event->notification->priority; c && *c && n < sizeof(priority) - 1; c++)
                 priority[n++] = *c >= 'A' && *c <= 'Z' ? (char)(*c - 'A' + 'a') : *c;
         priority[n] = '\0';
@@ -367,10 +375,11 @@ static int take_member(bridge_cloudevent_in *in, const char *name, const json_t 
         return take(in, name, number);
 }
 
-static int read_structured(const json_t *object, bridge_cloudevent_in *in)
+static int read_structured(const cel_notification *came, bridge_cloudevent_in *in)
 {
+        const json_t *object;
+        int r = cel_notification_parse(came, &object) == CEL_ENOMEM ? CEL_ENOMEM : 0;
         json_t *members = (json_t *)(uintptr_t)object; /* only read */
-        int r = 0;
 
         in->structured = true;
         for (void *at = json_object_iter(members); at && r >= 0; at = json_object_iter_next(members, at))
@@ -384,7 +393,7 @@ int bridge_cloudevent_read(const cel_notification *came, bridge_cloudevent_in *r
         int r;
 
         if (is_type(came->raw->content_type, "application/cloudevents+json"))
-                r = read_structured(came->message, &in);
+                r = read_structured(came, &in);
         else
                 r = read_binary(came->raw, &in);
         if (r >= 0 && is_complete(&in)) {

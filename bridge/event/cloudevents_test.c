@@ -68,7 +68,6 @@ TEST(oslos_timestamps_become_those_of_rfc_3339)
 }
 
 typedef struct world {
-        json_t *message;
         cel_message raw;
         cel_notification notification;
         bridge_event event;
@@ -76,15 +75,15 @@ typedef struct world {
 
 static void world_init(world *w)
 {
-        *w = (world){
-                .message = json_loads(
-                        "{\"_context_project_id\": \"p-1\", \"_context_request_id\": \"req-1\"}", 0, NULL),
-                .raw = {.exchange = "nova"}};
+        static const char text[] = "{\"_context_project_id\": \"p-1\", \"_context_request_id\": \"req-1\"}";
+
+        *w = (world){.raw = {.exchange = "nova"}};
         w->notification = (cel_notification){.event_type = "compute.instance.create.end",
                                              .publisher_id = "compute.h\xC3\xA9/1",
                                              .priority = "INFO",
                                              .timestamp = "2026-11-23 15:00:00.000001",
-                                             .message = w->message,
+                                             .text = text,
+                                             .text_bytes = strlen(text),
                                              .raw = &w->raw};
         w->event = (bridge_event){.notification = &w->notification, .route = "r"};
 }
@@ -115,7 +114,6 @@ TEST(a_structured_event_is_one_object_with_the_data_as_it_was)
         CHECK(!strstr(text.bytes, "data"));
         bridge_text_fini(&text);
         bridge_cloudevent_fini(&ce);
-        json_decref(w.message);
 }
 
 TEST(attributes_that_are_not_there_are_left_out_and_the_exchange_is_the_routes)
@@ -125,7 +123,8 @@ TEST(attributes_that_are_not_there_are_left_out_and_the_exchange_is_the_routes)
         world w;
 
         world_init(&w);
-        json_object_clear(w.message);
+        w.notification.text = "{}";
+        w.notification.text_bytes = 2;
         w.raw.exchange = "";
         w.notification.publisher_id = w.notification.priority = "";
         w.notification.timestamp = "yesterday";
@@ -135,7 +134,6 @@ TEST(attributes_that_are_not_there_are_left_out_and_the_exchange_is_the_routes)
         CHECK_STR(ce.attributes[2].name, "ce-source");
         CHECK_STR(ce.attributes[2].value, "//x");
         bridge_cloudevent_fini(&ce);
-        json_decref(w.message);
 }
 
 TEST(what_can_be_no_cloudevent_is_refused)
@@ -154,7 +152,6 @@ TEST(what_can_be_no_cloudevent_is_refused)
         CHECK_INT(bridge_cloudevent_make(&(bridge_cloudevents_config){0}, &w.event, "id-1", "x", why, &ce),
                   CEL_EINVAL);
         CHECK_STR(why, "its CloudEvents type would have a control character");
-        json_decref(w.message);
 }
 
 /* --- Those that come -------------------------------------------------------------------------- */

@@ -94,9 +94,10 @@ static bool equals(const bridge_condition *c, const char *value, const bridge_va
 {
         int order;
 
-        if (json_is_number(is->json) && compare(is, value, &order))
+        if ((is->json.kind == CEL__JSON_INTEGER || is->json.kind == CEL__JSON_REAL) &&
+            compare(is, value, &order))
                 return order == 0;
-        if (json_is_boolean(is->json))
+        if (is->json.kind == CEL__JSON_TRUE || is->json.kind == CEL__JSON_FALSE)
                 return strcasecmp(value, is->text) == 0;
         if (strlen(value) != is->bytes)
                 return false;
@@ -164,7 +165,7 @@ int bridge_condition_holds(const bridge_condition *c, const bridge_event *event)
         if (is.text && !memchr(is.text, '\0', is.bytes) && !text)
                 r = CEL_ENOMEM;
         else if (c->op == OP_EXISTS)
-                r = (is.text || is.json) == c->expect_exists;
+                r = (is.text || is.json.kind) == c->expect_exists;
         else if (c->op == OP_NE)
                 r = !(text && matches_any(c, &whole));
         else

@@ -10,7 +10,6 @@
 /* An event to ask about. */
 typedef struct world {
         cel_headers *headers;
-        json_t *message;
         cel_message raw;
         cel_notification notification;
         bridge_event event;
@@ -18,13 +17,12 @@ typedef struct world {
 
 static void world_init(world *w)
 {
-        *w = (world){
-                .message = json_loads("{\"n\": 42, \"r\": 1.5, \"tenth\": 0.1, \"ns\": 9007199254740993, "
-                                      "\"below\": -9007199254740993, \"big\": \"9e3\", \"text\": "
-                                      "\"a, b\", \"empty\": \"\", "
-                                      "\"null\": null, \"yes\": true, \"list\": [], \"nul\": \"a\\u0000b\"}",
-                                      JSON_ALLOW_NUL, NULL)};
-        CHECK(w->message);
+        static const char text[] = "{\"n\": 42, \"r\": 1.5, \"tenth\": 0.1, \"ns\": 9007199254740993, "
+                                   "\"below\": -9007199254740993, \"big\": \"9e3\", \"text\": "
+                                   "\"a, b\", \"empty\": \"\", "
+                                   "\"null\": null, \"yes\": true, \"list\": [], \"nul\": \"a\\u0000b\"}";
+
+        *w = (world){0};
         CHECK_INT(cel_headers_new(&w->headers), 0);
         CHECK_INT(cel_headers_set_str(w->headers, "x-tenant", "blue"), 0);
         json_t *more = json_pack("{s:f, s:[s], s:{s:i}}", "amount", 12.5, "list", "a", "table", "id", 7),
@@ -36,7 +34,8 @@ static void world_init(world *w)
         w->raw = (cel_message){.headers = w->headers};
         w->notification = (cel_notification){.event_type = "compute.instance.create.end",
                                              .priority = "INFO",
-                                             .message = w->message,
+                                             .text = text,
+                                             .text_bytes = strlen(text),
                                              .raw = &w->raw};
         w->event = (bridge_event){.notification = &w->notification, .route = "r"};
 }
@@ -44,7 +43,6 @@ static void world_init(world *w)
 static void world_fini(world *w)
 {
         cel_headers_free(w->headers);
-        json_decref(w->message);
 }
 
 static int holds(const world *w, const char *text)
@@ -166,7 +164,6 @@ TEST(nobody_knows_what_a_body_that_cannot_be_read_meets)
         world w;
 
         world_init(&w);
-        w.notification.message = NULL;
         w.notification.unreadable = "the body is no JSON object or array";
         CHECK_INT(holds(&w, "json:/n eq 42"), CEL_EDECODE);
         CHECK_INT(holds(&w, "json:/n exists"), CEL_EDECODE);
@@ -277,7 +274,7 @@ TEST(a_lack_of_memory_is_an_error_and_not_a_field_that_is_missing)
 
         world_init(&w);
         json_set_alloc_funcs(allocate_nothing, free);
-        int r = holds(&w, "json:/n lt 100");
+        int r = holds(&w, "json:/r lt 100");
         json_set_alloc_funcs(malloc, free);
         CHECK_INT(r, CEL_ENOMEM);
         world_fini(&w);

@@ -4,9 +4,9 @@
 #include "bridge/event/message.h"
 #include "bridge/text/json.h"
 #include "bridge/yaml/schema.h"
+#include "notify/decode.h"
 
 #include <celadon/error.h>
-#include <celadon/json.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -137,26 +137,44 @@ static const char *name_value(bridge_field_kind kind, const bridge_event *event)
         return NULL;
 }
 
-/* Numbers and truth values as JSON writes them; strings without quotes. jansson needs memory even to write a number. */
-static int take_json(const json_t *json, bridge_value *value)
+/* Give value->json its text: strings without quotes, integers and truth values as they are written, reals as a double has them. */
+static int write_text(bridge_value *value)
 {
-        if (!json || json_is_null(json))
-                return 0;
-        value->json = json;
-        if (json_is_string(json)) {
-                value->text = json_string_value(json);
-                value->bytes = json_string_length(json);
-        } else if (!json_is_object(json) && !json_is_array(json)) {
-                size_t n = json_dumpb(json, value->number, sizeof(value->number) - 1, JSON_ENCODE_ANY);
+        cel__json *json = &value->json;
 
-                if (n == 0 || n >= sizeof(value->number))
-                        return CEL_ENOMEM;
-                value->number[n] = '\0';
-                bridge_json_shorten(value->number);
-                value->text = value->number;
-                value->bytes = strlen(value->number);
+        if (json->kind == CEL__JSON_NULL)
+                json->kind = CEL__JSON_NONE;
+        if (json->kind == CEL__JSON_NONE || json->kind == CEL__JSON_OBJECT || json->kind == CEL__JSON_ARRAY)
+                return 0;
+        if (json->kind == CEL__JSON_REAL) {
+                json_auto_t *real = json_real(cel__json_real(json));
+
+                value->text = value->copy = real ? bridge_json_write(real, JSON_ENCODE_ANY) : NULL;
+                value->bytes = value->text ? strlen(value->text) : 0;
+                return value->text ? 0 : CEL_ENOMEM;
         }
+        cel__json text = *json;
+        size_t n = cel__json_bytes(json);
+        char *to = n < sizeof(value->room) ? value->room : (value->copy = malloc(n + 1));
+
+        if (!to)
+                return CEL_ENOMEM;
+        text.kind = json->kind == CEL__JSON_STRING ? CEL__JSON_STRING : CEL__JSON_WORD;
+        text.begin += json->kind == CEL__JSON_INTEGER && n == 2 && memcmp(json->begin, "-0", 2) == 0;
+        value->text = to;
+        value->bytes = cel__json_unescape(&text, to);
         return 0;
+}
+
+/* Take what the pointer points to in a text. `items` may be NULL. */
+static int take_json(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,
+                     bridge_value *value)
+{
+        bridge_text own = {0};
+        int r = bridge_pointer_find(pointer, text, n, items ? items : &own, &value->json);
+
+        bridge_text_fini(&own);
+        return r < 0 ? r : write_text(value);
 }
 
 /* The name that a header has, if it differs by case only. AMQP tells such names apart, people and HTTP do not. */
@@ -171,6 +189,19 @@ static bool find_name(const cel_headers *headers, const char *name, char ret_nam
 }
 
 /* Numbers of all types, lists and tables are as JSON has them. */
+static int get_typed_header(const cel_headers *headers, const char *name, bridge_value *value)
+{
+        bridge_text text = {.bytes_max = SIZE_MAX / 2};
+        json_auto_t *json = NULL;
+        int r = cel_headers_get_json(headers, name, &json);
+
+        if (r < 0)
+                return r;
+        bridge_put_slices(&text, json);
+        value->owned = text.bytes;
+        return text.error < 0 ? text.error : take_json(&(bridge_pointer){0}, text.bytes, text.n, NULL, value);
+}
+
 static int get_header(const cel_headers *headers, const char *name, bridge_value *value)
 {
         int r = cel_headers_get_str(headers, name, &value->copy);
@@ -181,35 +212,12 @@ static int get_header(const cel_headers *headers, const char *name, bridge_value
                 r = cel_headers_get_str(headers, name, &value->copy);
         }
         if (r == CEL_ENOSUPPORT) {
-                r = cel_headers_get_json(headers, name, &value->owned);
-                r = r < 0 ? r : take_json(value->owned, value);
+                r = get_typed_header(headers, name, value);
         } else if (r >= 0) {
                 value->text = value->copy;
                 value->bytes = strlen(value->copy);
         }
         return r == CEL_ENOMEM ? r : 0;
-}
-
-/* What is not in the message may be in the notification that it encloses. */
-static int get_enclosed(const bridge_field *field, const bridge_event *event, bridge_value *value)
-{
-        bridge_enclosed own = {.decoded = NULL}, *enclosed = event->enclosed ? event->enclosed : &own;
-        int r = 0;
-
-        if (value->json || !event->message || !event->message->is_notification)
-                return 0;
-        if (!enclosed->decoded)
-                r = bridge_enclosed_read(event->notification, enclosed);
-        if (enclosed->decoded) {
-                const cel_notification *n = cel_decoded_notification_get(enclosed->decoded);
-
-                value->owned = json_incref(bridge_pointer_get(&field->pointer, n->message));
-                r = take_json(value->owned, value);
-                value->source = enclosed == &own ? NULL : n->text;
-                value->source_n = enclosed == &own ? 0 : n->text_bytes;
-        }
-        bridge_enclosed_fini(&own);
-        return r;
 }
 
 const char *bridge_event_text(const bridge_event *event, size_t *ret_n)
@@ -220,22 +228,63 @@ const char *bridge_event_text(const bridge_event *event, size_t *ret_n)
         return event->message ? n->body : n->text;
 }
 
+bool bridge_event_is_too_large(const bridge_event *event)
+{
+        return event->notification->on_demand && event->notification->on_demand->too_large;
+}
+
+bool bridge_event_is_json(const bridge_event *event)
+{
+        return (event->notification->message || event->notification->on_demand) &&
+               !bridge_event_is_too_large(event);
+}
+
+void bridge_event_forget(const bridge_event *event)
+{
+        if (event->items)
+                bridge_text_fini(event->items);
+        cel_notification_forget(event->notification);
+}
+
+/* What is not in the message may be in the notification that it encloses. */
+static int get_enclosed(const bridge_pointer *pointer, const bridge_event *event, bridge_value *value)
+{
+        bridge_enclosed own = {.decoded = NULL}, *enclosed = event->enclosed ? event->enclosed : &own;
+        int r = enclosed->decoded ? 0 : bridge_enclosed_read(event->notification, enclosed);
+
+        if (enclosed->decoded) {
+                const cel_notification *n = cel_decoded_notification_get(enclosed->decoded);
+                const char *text = event->enclosed ? n->text
+                                                   : (value->owned = strndup(n->text, n->text_bytes));
+
+                r = text ? take_json(pointer, text, n->text_bytes, &enclosed->items, value) : CEL_ENOMEM;
+        }
+        bridge_enclosed_fini(&own);
+        return r;
+}
+
+int bridge_event_find(const bridge_event *event, const bridge_pointer *pointer, bridge_value *ret_value)
+{
+        size_t n;
+        const char *text = bridge_event_text(event, &n);
+
+        *ret_value = (bridge_value){0};
+        if (bridge_event_is_too_large(event))
+                return CEL_EFULL;
+        return event->notification->unreadable ? 0 : take_json(pointer, text, n, event->items, ret_value);
+}
+
 int bridge_field_get(const bridge_field *field, const bridge_event *event, bridge_value *ret_value)
 {
-        const json_t *message;
+        int r = 0;
 
         *ret_value = (bridge_value){0};
         if (field->kind == BRIDGE_FIELD_JSON) {
-                int r = cel_notification_parse(event->notification, &message);
-
-                if (r >= 0)
-                        r = take_json(bridge_pointer_get(&field->pointer, message), ret_value);
-                if (r < 0)
-                        return r;
-                ret_value->source = bridge_event_text(event, &ret_value->source_n);
-                return get_enclosed(field, event, ret_value);
+                r = bridge_event_find(event, &field->pointer, ret_value);
+                if (r >= 0 && !ret_value->json.kind && event->message && event->message->is_notification)
+                        r = get_enclosed(&field->pointer, event, ret_value);
         } else if (field->kind == BRIDGE_FIELD_HEADER) {
-                return get_header(event->notification->raw->headers, field->header, ret_value);
+                r = get_header(event->notification->raw->headers, field->header, ret_value);
         } else if (field->kind == BRIDGE_FIELD_BODY) {
                 ret_value->text = bridge_event_text(event, &ret_value->bytes);
                 ret_value->text = ret_value->bytes > 0 ? ret_value->text : NULL;
@@ -245,25 +294,14 @@ int bridge_field_get(const bridge_field *field, const bridge_event *event, bridg
                 ret_value->text = text && *text ? text : NULL;
                 ret_value->bytes = text ? strlen(text) : 0;
         }
-        return 0;
+        if (r < 0)
+                bridge_value_fini(ret_value);
+        return r;
 }
 
 void bridge_value_fini(bridge_value *value)
 {
-        json_decref(value->owned);
+        free(value->owned);
         free(value->copy);
         *value = (bridge_value){0};
-}
-
-json_t *bridge_value_exact(const bridge_field *field, const bridge_value *value)
-{
-        const char *text = value->source;
-        size_t n = value->source_n;
-
-        /* Integers, and strings that are no number too large for jansson, are exact as they are. */
-        if (json_is_integer(value->json) ||
-            (json_is_string(value->json) && !strchr("-0123456789", *value->text)))
-                text = NULL;
-        return text && bridge_pointer_find(&field->pointer, &text, &n) ? bridge_slice(text, n)
-                                                                       : cel_json_ref(value->json);
 }

@@ -33,6 +33,7 @@ typedef struct bridge_event {
 
         /* Keeps the notification in the message, once one is read. NULL: nothing does. */
         struct bridge_enclosed *enclosed;
+        bridge_text *items; /* likewise those of its JSON, see bridge_pointer_find() */
 } bridge_event;
 
 typedef enum bridge_field_kind {
@@ -63,14 +64,12 @@ typedef struct bridge_field {
 
 /* The value of a field. */
 typedef struct bridge_value {
-        const char *text;   /* borrowed; NULL: nothing, or what has no text of its own: an object, an array */
-        size_t bytes;       /* of the text, which may hold NULs */
-        const json_t *json; /* borrowed; of a JSON field, or a header that is no text; NULL: nothing */
-        const char *source; /* borrowed; the JSON in which a JSON field was found */
-        size_t source_n;
-        json_t *owned;   /* owned; where `json` is, if nowhere else */
-        char *copy;      /* owned; likewise the text */
-        char number[32]; /* likewise: so do not copy the struct */
+        const char *text; /* borrowed; NULL: nothing, or what has no text of its own: an object, an array */
+        size_t bytes;     /* of the text, which may hold NULs */
+        cel__json json;   /* borrowed; of a JSON field, or a header that is no text; NONE: nothing */
+        char *owned;      /* where `json` is, if nowhere else */
+        char *copy;       /* owned; likewise the text */
+        char room[64];    /* likewise, if it is short: so do not copy the struct */
 } bridge_value;
 
 /* Read the `n` bytes of `text`, which have no NUL.
@@ -83,16 +82,24 @@ void bridge_field_fini(bridge_field *field);
 
 /* Look it up. An empty name and JSON's null count as nothing, and so does all that is in a body which cannot be read.
  * Owns:   what is in *ret_value is yours; free it with bridge_value_fini().
- * Errors: CEL_ENOMEM. */
+ * Errors: CEL_EFULL, as bridge_event_is_too_large() says; CEL_ENOMEM. */
 int bridge_field_get(const bridge_field *field, const bridge_event *event, bridge_value *ret_value);
+
+/* The same for what is in the event's own JSON, and not in a notification that it encloses. */
+int bridge_event_find(const bridge_event *event, const bridge_pointer *pointer, bridge_value *ret_value);
 
 void bridge_value_fini(bridge_value *value);
 
-/* The `json` of a field's value, with its numbers as they came: see slices.h.
- * Owns:   it is yours, and borrows from the event. NULL: out of memory. */
-json_t *bridge_value_exact(const bridge_field *field, const bridge_value *value);
-
-/* The text that the event's `message` is made of. */
+/* The text that JSON fields are looked for in. */
 const char *bridge_event_text(const bridge_event *event, size_t *ret_n);
+
+/* Would it take more memory than an event may have to look into that text? */
+bool bridge_event_is_too_large(const bridge_event *event);
+
+/* Is that text known to be a JSON object or array? */
+bool bridge_event_is_json(const bridge_event *event);
+
+/* Give back the memory that looking into it has taken, when an event is going to wait. It may be looked into again. */
+void bridge_event_forget(const bridge_event *event);
 
 #endif

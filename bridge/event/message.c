@@ -18,7 +18,7 @@ int bridge_enclosed_read(const cel_notification *came, bridge_enclosed *enclosed
         static const char sign[] = "event_type";
         char why[256];
 
-        enclosed->decoded = NULL;
+        *enclosed = (bridge_enclosed){.decoded = NULL};
         if (!came->body || came->body_bytes > ENCLOSED_BYTES_MAX ||
             !memmem(came->body, came->body_bytes, sign, sizeof(sign) - 1))
                 return 0;
@@ -31,6 +31,7 @@ int bridge_enclosed_read(const cel_notification *came, bridge_enclosed *enclosed
 void bridge_enclosed_fini(bridge_enclosed *enclosed)
 {
         enclosed->decoded = cel_decoded_notification_free(enclosed->decoded);
+        bridge_text_fini(&enclosed->items);
 }
 
 /* --- The message ------------------------------------------------------------------------------ */
@@ -134,11 +135,12 @@ void bridge_explain_unreadable(const cel_notification *n, char why[BRIDGE_MESSAG
 int bridge_event_json(const bridge_event *event, bridge_text *room, const char **ret_json, size_t *ret_n)
 {
         const cel_notification *n = event->notification;
+        bool is_text = event->message && !bridge_event_is_json(event);
 
         *ret_json = bridge_event_text(event, ret_n);
-        if (event->message && !n->message && !n->body)
+        if (is_text && !n->body)
                 return CEL_EDECODE;
-        if (event->message && !n->message)
+        if (is_text)
                 bridge_text_put_json(room, n->body, n->body_bytes);
         else if (event->keeps_tokens || !bridge_hide_tokens(*ret_json, *ret_n, BRIDGE_NO_TOKEN, room))
                 return 0;

@@ -7,7 +7,7 @@
  *     message_id     the property `message_id`, else a CloudEvent's `id`
  *     timestamp      the property `timestamp`, as RFC 3339; a CloudEvent's `time`
  *     priority       ""; where the message is a notification, all of these are the notification's, if no property has them
- *     message, body  its body: as JSON, and as text
+ *     body           its body as text, which may be JSON
  *     text           its body as it came */
 #ifndef CELADON_BRIDGE_MESSAGE_H
 #define CELADON_BRIDGE_MESSAGE_H
@@ -24,6 +24,7 @@ enum { BRIDGE_MESSAGE_WHY_BYTES = 256, BRIDGE_MESSAGE_FIELDS_MAX = 5 };
 typedef struct bridge_enclosed {
         cel_message message;               /* what `decoded` borrows, so do not copy the struct */
         cel_decoded_notification *decoded; /* owned; NULL: the message is none, or larger than any */
+        bridge_text items;                 /* owned; of its JSON */
 } bridge_enclosed;
 
 /* Read the notification that a plain message is.

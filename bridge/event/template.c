@@ -57,10 +57,8 @@ typedef struct flow {
         const char *text; /* borrowed, or made.bytes; NULL: nothing */
         size_t bytes;
         bridge_text made;          /* owned */
-        const json_t *json;        /* borrowed; until a filter has changed it */
-        const bridge_event *event; /* where that comes from, by this field and as this value */
-        const bridge_field *field;
-        const bridge_value *value;
+        const cel__json *json;     /* borrowed; until a filter has changed it */
+        const bridge_event *event; /* where that comes from; NULL: from elsewhere */
 } flow;
 
 /* Take the `text` that a filter has made of the value. */
@@ -89,10 +87,8 @@ static int hide_tokens(flow *f)
 
 static void put_json(const flow *f, bridge_text *text)
 {
-        json_auto_t *exact = f->json ? bridge_value_exact(f->field, f->value) : NULL;
-
         if (f->json)
-                bridge_put_slices(text, exact);
+                bridge_put_compact(text, f->json->begin, cel__json_bytes(f->json), CEL__JSON_LEVELS_MAX);
         else
                 bridge_text_put_json(text, f->text, f->bytes);
 }
@@ -160,12 +156,9 @@ static int put_filtered(const part *p, bridge_template_kind kind, flow *f, bridg
                 return r;
         if (!f->text && f->json)
                 return CEL_ENOSUPPORT;
-        if (json_is_real(f->json)) { /* whose text is a double's: 19.9 for 19.90 */
-                bridge_text exact = {.bytes_max = BRIDGE_TEMPLATE_BYTES_MAX};
-
-                put_json(f, &exact);
-                if (flow_replace(f, &exact) < 0)
-                        return f->made.error;
+        if (f->json && f->json->kind == CEL__JSON_REAL) { /* whose text is a double's: 19.9 for 19.90 */
+                f->text = f->json->begin;
+                f->bytes = cel__json_bytes(f->json);
         }
         if (in_path && f->bytes == 0) /* /servers//action is another resource */
                 return CEL_EINVAL;
@@ -189,14 +182,12 @@ static int put_value(const part *p, bridge_template_kind kind, const char *value
         return r;
 }
 
-static flow flow_of(const part *p, const bridge_value *value, const bridge_event *event)
+static flow flow_of(const bridge_value *value, const bridge_event *event)
 {
         return (flow){.text = value->text,
                       .bytes = value->text ? value->bytes : 0,
-                      .json = value->json,
-                      .event = event,
-                      .field = &p->field,
-                      .value = value};
+                      .json = value->json.kind ? &value->json : NULL,
+                      .event = event};
 }
 
 static int put_place(const part *p, bridge_template_kind kind, const bridge_event *event, bridge_text *out,
@@ -207,7 +198,7 @@ static int put_place(const part *p, bridge_template_kind kind, const bridge_even
 
         if (r < 0)
                 return r;
-        flow f = flow_of(p, &value, event);
+        flow f = flow_of(&value, event);
 
         r = put_filtered(p, kind, &f, out);
         bridge_text_fini(&f.made);
@@ -215,9 +206,10 @@ static int put_place(const part *p, bridge_template_kind kind, const bridge_even
         return r < 0 ? explain(p, r, why) : 0;
 }
 
-/* Take the value as it is before the last filter, which is |json. */
-static int take_json(const part *p, flow *f, json_t **ret_json)
+/* Take the value as it is before the last filter, which is |json. It is a slice if it `is_in_event`, which outlives it. */
+static int take_json(const part *p, flow *f, bool is_in_event, json_t **ret_json)
 {
+        cel__json_reader reader;
         int r = 0;
 
         for (size_t i = 0; i + 1 < p->filters_n && r >= 0; i++)
@@ -227,7 +219,9 @@ static int take_json(const part *p, flow *f, json_t **ret_json)
                 return r;
         if (!f->json)
                 return bridge_json_string(f->text, f->bytes, ret_json);
-        *ret_json = bridge_value_exact(f->field, f->value);
+        size_t n = cel__json_bytes(f->json);
+        cel__json_reader_init(&reader, f->json->begin, n, CEL__JSON_PYTHON, CEL__JSON_LEVELS_MAX);
+        *ret_json = is_in_event ? bridge_slice(f->json->begin, n) : cel__json_load(&reader);
         return *ret_json ? 0 : CEL_ENOMEM;
 }
 
@@ -239,9 +233,9 @@ int bridge_template_get_json(const bridge_template *t, const bridge_event *event
 
         if (r < 0)
                 return r;
-        flow f = flow_of(&t->parts[0], &value, event);
+        flow f = flow_of(&value, event);
 
-        r = take_json(&t->parts[0], &f, ret_json);
+        r = take_json(&t->parts[0], &f, !value.owned, ret_json);
         bridge_text_fini(&f.made);
         bridge_value_fini(&value);
         return r < 0 ? explain(&t->parts[0], r, why) : 0;

@@ -9,7 +9,6 @@
 /* An event to fill templates with. */
 typedef struct world {
         cel_headers *headers;
-        json_t *message;
         cel_message raw;
         cel_notification notification;
         bridge_event event;
@@ -17,17 +16,16 @@ typedef struct world {
 
 static void world_init(world *w)
 {
-        *w = (world){
-                .message = json_loads(
-                        "{\"payload\": {\"id\": \"a b/c\", \"dots\": \"..\", \"dot\": \".\", \"up\": "
-                        "\"x/../../etc\", "
-                        "\"line\": \"a\\r\\nX-Evil: 1\", \"nul\": \"a\\u0000b\", \"query\": "
-                        "\"x?admin=1#y&z=%2e\", "
-                        "\"empty\": \"\", \"null\": null, \"n\": 42, \"r\": 1.5, \"yes\": true, \"list\": "
-                        "[1, \"x\"], "
-                        "\"quoted\": \"say \\\"hi\\\"\", \"name\": \"\\u6771\", \"back\": \"..\\\\..\"}}",
-                        JSON_ALLOW_NUL, NULL)};
-        CHECK(w->message);
+        static const char text[] =
+                "{\"payload\": {\"id\": \"a b/c\", \"dots\": \"..\", \"dot\": \".\", \"up\": "
+                "\"x/../../etc\", "
+                "\"line\": \"a\\r\\nX-Evil: 1\", \"nul\": \"a\\u0000b\", \"query\": "
+                "\"x?admin=1#y&z=%2e\", "
+                "\"empty\": \"\", \"null\": null, \"n\": 42, \"r\": 1.5, \"yes\": true, \"list\": "
+                "[1, \"x\"], "
+                "\"quoted\": \"say \\\"hi\\\"\", \"name\": \"\\u6771\", \"back\": \"..\\\\..\"}}";
+
+        *w = (world){0};
         CHECK_INT(cel_headers_new(&w->headers), 0);
         CHECK_INT(cel_headers_set_str(w->headers, "x-tenant", "Blue"), 0);
         CHECK_INT(cel_headers_set_int(w->headers, "x-retries", 3), 0);
@@ -38,7 +36,8 @@ static void world_init(world *w)
                                              .priority = "INFO",
                                              .message_id = "id-1",
                                              .timestamp = "",
-                                             .message = w->message,
+                                             .text = text,
+                                             .text_bytes = strlen(text),
                                              .raw = &w->raw};
         w->event = (bridge_event){.notification = &w->notification, .route = "r", .key = "the-key"};
 }
@@ -46,7 +45,6 @@ static void world_init(world *w)
 static void world_fini(world *w)
 {
         cel_headers_free(w->headers);
-        json_decref(w->message);
 }
 
 /* What the template becomes must be `expected`, or, if that begins with `!`, the reason why it becomes nothing. */

@@ -8,7 +8,6 @@
 #include "bridge/event/message.h"
 #include "bridge/text/json.h"
 #include "bridge/verdict/said.h"
-#include "notify/decode.h"
 
 #include <celadon/error.h>
 #include <stdio.h>
@@ -233,11 +232,10 @@ static bool loses_event(const bridge_transform *t, const bridge_event *event)
 int bridge_transform_write(const bridge_transform *t, const bridge_event *event,
                            char why[BRIDGE_TRANSFORM_WHY_BYTES], bridge_text *out)
 {
-        const cel__on_demand *on_demand = event->notification->on_demand;
-        bool is_json = event->notification->message || on_demand;
+        bool is_json = bridge_event_is_json(event);
         bool only_sets = t->pick_n + t->drop_n + t->rename_n == 0;
 
-        if (on_demand && on_demand->too_large) /* opening it may take as much memory as parsing */
+        if (bridge_event_is_too_large(event)) /* opening it may take as much memory as parsing */
                 return CEL_EFULL;
         if (!is_json && (!only_sets || loses_event(t, event))) {
                 snprintf(why, BRIDGE_TRANSFORM_WHY_BYTES, "%.240s", event->notification->unreadable);

@@ -5,6 +5,7 @@
 #include "base/uuid.h"
 #include "bridge/entry/incoming.h"
 #include "bridge/inspect/sample.h"
+#include "bridge/text/json.h"
 
 #include <string.h>
 
@@ -43,9 +44,12 @@ static int message_json(const bridge_entry_config *entry, const bridge_entry_mes
 static json_t *answer_json(const bridge_incoming *in)
 {
         const bridge_text *body = &in->request->answer.body;
+        json_t *json = NULL;
 
         bridge_problem_answer(in);
-        return body->error ? NULL : json_loadb(body->bytes, body->n, 0, NULL);
+        if (body->error == 0)
+                bridge_json_read(body->bytes, body->n, &json);
+        return json;
 }
 
 /* Read the id and type that its message will have. If it is a webhook, its signature may be missing, or old. */

@@ -6,6 +6,7 @@
 #include "bridge/event/message.h"
 #include "bridge/request/answer_headers.h"
 #include "bridge/request/answer_text.h"
+#include "bridge/text/json.h"
 #include "bridge/text/text.h"
 #include "bridge/text/wall_time.h"
 #include "bridge/verdict/said.h"
@@ -86,13 +87,17 @@ static bridge_said weigh(const bridge_answer_config *config, const char *body, s
 {
         static const bridge_message plain;
         static const cel_message raw;
-        json_t *json = bridge_said_parse(body, n);
-        cel_notification form = {.message = json,
-                                 .body = body,
+        cel__json_reader reader;
+
+        cel__json_reader_init(&reader, body, n, 0, BRIDGE_JSON_DEPTH_MAX);
+        int kind = cel__json_check(&reader);
+        bool is_readable = n == 0 || kind == CEL__JSON_OBJECT || kind == CEL__JSON_ARRAY;
+        cel_notification form = {.body = body,
                                  .body_bytes = n,
                                  .raw = &raw,
-                                 .unreadable = json || n == 0 ? NULL : "it is no JSON"};
-        bridge_event answer = {.notification = &form, .message = &plain};
+                                 .unreadable = is_readable ? NULL : "it is no JSON"};
+        bridge_text items = {0};
+        bridge_event answer = {.notification = &form, .message = &plain, .items = &items};
         bridge_said said = {.kind = BRIDGE_SAID_NOTHING};
 
         for (unsigned i = 0; i < BRIDGE_CLASSES_N && said.kind == BRIDGE_SAID_NOTHING; i++) {
@@ -106,7 +111,7 @@ static bridge_said weigh(const bridge_answer_config *config, const char *body, s
                 if (n == 0) /* an API that has broken down says as much */
                         said.kind = BRIDGE_SAID_UNKNOWN;
         }
-        json_decref(json);
+        bridge_text_fini(&items);
         return said;
 }
 

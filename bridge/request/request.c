@@ -182,7 +182,7 @@ static const char *type_of_message(bridge_request *request)
 
         if (type && (!*type || bridge_has_control(type, strlen(type))))
                 type = NULL;
-        if (n->message && (!type || is_vague(type)))
+        if (bridge_event_is_json(&request->event) && (!type || is_vague(type)))
                 return "application/json";
         return type && in_utf8 ? say_utf8(type, request->type) : type;
 }
@@ -299,8 +299,9 @@ static bool must_be_text(const bridge_request *request)
 
         if (!n->body)
                 return false;
-        return (n->message && n->body != n->text && !n->coding) || (coding && !*coding->value) ||
-               request->route->batch.count > 1 || request->mode == BRIDGE_CLOUDEVENTS_STRUCTURED;
+        return (bridge_event_is_json(&request->event) && n->body != n->text && !n->coding) ||
+               (coding && !*coding->value) || request->route->batch.count > 1 ||
+               request->mode == BRIDGE_CLOUDEVENTS_STRUCTURED;
 }
 
 /* Of a body that came compressed, what is in it counts: it is sent as text if there is a token. */
@@ -367,7 +368,8 @@ static int data_of_message(bridge_request *request, char *why, bridge_data *ret_
         const bridge_message *message = request->event.message;
         bool as_it_came = !request->made;
         const char *type = as_it_came ? type_of_message(request) : "application/json";
-        bool json = !as_it_came || (message->form.message && (!type || bridge_is_json_type(type)));
+        bool json = !as_it_came ||
+                    (bridge_event_is_json(&request->event) && (!type || bridge_is_json_type(type)));
 
         if (message->is_cloudevent && message->cloudevent.structured) {
                 int r = bridge_cloudevent_data(&message->cloudevent, request->body, request->body_bytes,
@@ -631,7 +633,7 @@ const char *bridge_request_id(const bridge_request *request)
 
 bool bridge_request_is_json(const bridge_request *request)
 {
-        return request->made || !request->event.message || request->event.notification->message;
+        return request->made || !request->event.message || bridge_event_is_json(&request->event);
 }
 
 bridge_request *bridge_request_free(bridge_request *request)

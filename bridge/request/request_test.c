@@ -68,6 +68,12 @@ static void world_init(world *w, const char *to)
         world_init_from(w, "notifications: {}", to);
 }
 
+static void set_text(world *w, const char *json)
+{
+        w->event.text = json;
+        w->event.text_bytes = strlen(json);
+}
+
 static int make(world *w)
 {
         const bridge_route_config *route = w->config->routes[0];
@@ -229,16 +235,15 @@ TEST(an_event_that_lacks_what_the_request_needs_is_refused_with_the_reason)
 
 TEST(headers_that_would_be_too_many_bytes_together_are_refused)
 {
-        cel_auto_free char *big = malloc(9000);
+        cel_auto_free char *big = NULL;
         world w;
 
         world_init(&w,
                    "headers: {A: '{json:/payload/big}', B: '{json:/payload/big}', C: '{json:/payload/big}', "
                    "D: '{json:/payload/big}', E: '{json:/payload/big}', F: '{json:/payload/big}', "
                    "G: '{json:/payload/big}', H: '{json:/payload/big}'}");
-        memset(big, 'x', 8000);
-        big[8000] = '\0';
-        json_object_set_new(json_object_get(w.message, "payload"), "big", json_string(big));
+        CHECK(asprintf(&big, "{\"payload\": {\"big\": \"%08000d\"}}", 0) > 0);
+        set_text(&w, big);
         CHECK_INT(make(&w), CEL_EINVAL);
         CHECK(strstr(w.why, "which is too many"));
         world_fini(&w);
@@ -406,7 +411,7 @@ TEST(the_most_headers_there_can_be_are_all_sent)
         setenv("CELADON_TEST_SECRET", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", 1);
         world_init(&w, to);
         unsetenv("CELADON_TEST_SECRET");
-        json_object_set_new(w.message, "_context_project_id", json_string("p"));
+        set_text(&w, "{\"_context_project_id\": \"p\", \"_context_request_id\": \"req-1\"}");
         cel_headers_set_str(w.headers, "traceparent",
                             "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
         cel_headers_set_str(w.headers, "tracestate", "a=b");
@@ -434,12 +439,8 @@ TEST(the_openstack_request_id_may_be_in_the_payload)
                 world w;
 
                 world_init(&w, "cloudevents: binary");
-                json_decref(w.message);
-                w.message = json_loads(cases[i].text, 0, NULL);
                 w.event.request_id = "";
-                w.event.message = w.message;
-                w.event.text = cases[i].text;
-                w.event.text_bytes = strlen(cases[i].text);
+                set_text(&w, cases[i].text);
                 CHECK_INT(make(&w), 0);
                 if (cases[i].id)
                         CHECK_STR(header(&w, "X-OpenStack-Request-ID"), cases[i].id);

@@ -31,7 +31,8 @@ int bridge_reading_init(bridge_reading *reading, const bridge_source_config *fro
 {
         bool is_parked = bridge_is_parked(n->raw);
 
-        reading->event = (bridge_event){.notification = n, .rpc = rpc};
+        reading->event = (bridge_event){.notification = n, .rpc = rpc, .items = &reading->items};
+        reading->items = (bridge_text){0};
         reading->key = NULL;
         reading->origin = (bridge_origin){0};
         int r = cel_headers_get_str(n->raw->headers, BRIDGE_KEPT_KEY, &reading->key);
@@ -69,6 +70,7 @@ void bridge_reading_fini(bridge_reading *reading)
         if (reading->event.message)
                 bridge_message_fini(&reading->message);
         bridge_origin_fini(&reading->origin);
+        bridge_text_fini(&reading->items);
         free(reading->key);
 }
 
@@ -373,10 +375,10 @@ int bridge_deliver_event(cel_ctx *ctx, bridge_route *route, const bridge_event *
         if (r < 0)
                 return end_without_request(ctx, route, event, r, reason, attempts);
 
-        /* Once there is a request, nobody needs the event parsed. */
+        /* Once there is a request, nobody looks into the event. */
         r = cel_future_done(route->stop) ? CEL_ECANCELED
                                          : make_request(ctx, route, event, attempts, &reason, &request);
-        cel_notification_forget(n);
+        bridge_event_forget(event);
 
         /* Attempts follow until the event is settled, or given back. */
         if (r < 0)

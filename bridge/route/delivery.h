@@ -28,6 +28,7 @@ typedef struct bridge_reading {
         cel_notification as_before; /* of a parked event */
         bridge_origin origin;       /* likewise */
         bridge_message message;     /* of an event that is no notification; `event` points to it */
+        bridge_text items;          /* owned; those of `event` */
 } bridge_reading;
 
 /* Owns:   `notification` and `rpc` are borrowed, `from` is not kept. Call bridge_reading_fini() in any case.

@@ -171,6 +171,7 @@ static int handle_call(cel_ctx *ctx, const bridge_inlet *inlet, cel_request *req
         bridge_caller caller = {.deadline = cel_request_deadline(request),
                                 .accepted = !route->config->from.ack_after_reply};
         bridge_attempts attempts = {.caller = &caller, .transport = inlet->transport};
+        bridge_text items = {0};
         bridge_in_hand call;
         int r = CEL_ECANCELED;
 
@@ -179,8 +180,10 @@ static int handle_call(cel_ctx *ctx, const bridge_inlet *inlet, cel_request *req
                 r = call_api(ctx, route, request,
                              &(bridge_event){.notification = &in->form,
                                              .route = route->config->name,
-                                             .rpc = &in->rpc},
+                                             .rpc = &in->rpc,
+                                             .items = &items},
                              &attempts);
+        bridge_text_fini(&items);
         if (r == CEL_ECANCELED)
                 fail_here(request, "the bridge that was to answer stops");
         if (caller.ok)

@@ -161,7 +161,7 @@ int bridge_inlet_listen(cel_ctx *ctx, bridge_inlet *inlet, cel_notification_list
                                      : (bridge_intake){BRIDGE_FAN_OUT_HANDS, BRIDGE_FAN_OUT_HANDS};
 
         options.allow_requeue = true;
-        options.parse_on_demand = true;
+        options.parse_on_demand = options.queues_on_demand = true;
         options.memory = source->fleet->commons.memory;
         options.bytes_max = source->fleet->generation->config->memory_bytes_max;
         options.in_order = source->config->flow.order != BRIDGE_ORDER_NONE;

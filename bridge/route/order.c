@@ -66,8 +66,7 @@ int bridge_order_enter(cel_ctx *ctx, bridge_route *route, const bridge_event *ev
         if (r <= 0)
                 return r;
         if (!bridge_lanes_enter(route->lanes, key, place)) {
-                cel_notification_forget(
-                        event->notification); /* its request wants it again, but that may be long after */
+                bridge_event_forget(event); /* its request wants it again, but that may be long after */
                 r = cel_future_new(&place->turn);
                 if (r >= 0)
                         r = cel_await(ctx, place->turn, NULL);

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/text/pointer.h"
 
-#include "base/json.h"
-#include "bridge/text/json.h"
-
 #include <celadon/error.h>
 #include <stdlib.h>
 #include <string.h>
@@ -94,39 +91,105 @@ bool bridge_pointer_index(const char *token, size_t *ret_index)
         return true;
 }
 
-json_t *bridge_pointer_get(const bridge_pointer *pointer, const json_t *root)
-{
-        json_t *at = (json_t *)root; /* jansson's getters are like strchr(): const in, not const out */
-        size_t index;
+/* --- Finding ---------------------------------------------------------------------------------- */
 
-        for (size_t i = 0; i < pointer->tokens_n && at; i++) {
-                if (json_is_object(at))
-                        at = json_object_get(at, pointer->tokens[i]);
-                else if (json_is_array(at) && bridge_pointer_index(pointer->tokens[i], &index))
-                        at = json_array_get(at, index);
-                else
-                        at = NULL;
+enum { DEPTH_MAX = 100 }; /* as that of a message */
+
+/* A value of the text, by offsets: it needs no more memory than jansson's would, which is what `mem_max` counts. Members are linked from
+ * the last to the first, since of several with one name the last counts. The first item is the whole text, so 0 can stand for none. */
+typedef struct item {
+        uint32_t name, name_end, begin, end;
+        uint32_t last, before; /* its last member, and the member before it */
+        uint8_t kind;
+        bool has_escapes, name_has_escapes;
+} item;
+
+static int list_items(const char *text, size_t n, bridge_text *items)
+{
+        uint32_t open[DEPTH_MAX + 1]; /* by depth */
+        cel__json_reader r;
+
+        items->bytes_max = SIZE_MAX / 2;
+        cel__json_reader_init(&r, text, n <= UINT32_MAX ? n : 0, CEL__JSON_PYTHON, DEPTH_MAX);
+        for (uint32_t count = 0; cel__json_next(&r) && bridge_text_room(items, sizeof(item));) {
+                item *all = (item *)items->bytes;
+                unsigned depth = r.depth - r.is_open;
+
+                if (r.value.kind == CEL__JSON_END) {
+                        all[open[depth]].end = (uint32_t)(r.value.end - text);
+                        continue;
+                }
+                all[count] = (item){.name = r.name.kind ? (uint32_t)(r.name.begin - text) : 0,
+                                    .name_end = r.name.kind ? (uint32_t)(r.name.end - text) : 0,
+                                    .begin = (uint32_t)(r.value.begin - text),
+                                    .end = (uint32_t)(r.value.end - text),
+                                    .before = depth > 0 ? all[open[depth - 1]].last : 0,
+                                    .kind = (uint8_t)r.value.kind,
+                                    .has_escapes = r.value.has_escapes,
+                                    .name_has_escapes = r.name.has_escapes};
+                if (depth > 0)
+                        all[open[depth - 1]].last = count;
+                open[depth] = count++;
+                items->n += sizeof(item);
         }
-        return at;
+        int error = items->error < 0 || r.error == CEL_ENOMEM ? CEL_ENOMEM : 0;
+        if (error < 0 || r.error < 0)
+                bridge_text_fini(items);
+        return error;
 }
 
-bool bridge_pointer_find(const bridge_pointer *pointer, const char **text, size_t *n)
+/* Returns its index, 0 if there is none, or CEL_ENOMEM. */
+static int64_t find_member(const char *text, const item *all, const item *object, const char *name)
 {
-        cel__json_reader reader;
-        size_t index;
+        size_t name_n = strlen(name), n;
 
-        for (size_t i = 0; i < pointer->tokens_n; i++) {
-                if (bridge_member_find(*text, *n, pointer->tokens[i], text, n))
+        for (uint32_t i = object->last; i > 0; i = all[i].before) {
+                if (!all[i].name_has_escapes && all[i].name_end - all[i].name != name_n + 2)
                         continue;
-                cel__json_reader_init(&reader, *text, *n, CEL__JSON_OUTLINE, 1);
-                if (!cel__json_next(&reader) || reader.value.kind != CEL__JSON_ARRAY ||
-                    !bridge_pointer_index(pointer->tokens[i], &index))
-                        return false;
-                for (size_t k = 0; k <= index; k++)
-                        if (!cel__json_next(&reader) || reader.value.kind == CEL__JSON_END)
-                                return false;
-                *text = reader.value.begin;
-                *n = cel__json_bytes(&reader.value);
+                const cel__json written = {CEL__JSON_NAME, all[i].name_has_escapes, text + all[i].name,
+                                           text + all[i].name_end};
+                cel_auto_free char *copy = NULL;
+                const char *said = cel__json_said(&written, &n, &copy);
+
+                if (!said)
+                        return CEL_ENOMEM;
+                if (n == name_n && memcmp(said, name, n) == 0)
+                        return i;
         }
-        return true;
+        return 0;
+}
+
+/* Likewise. What is no array has no items. */
+static uint32_t find_in_array(const item *all, const item *array, const char *token)
+{
+        uint32_t found = array->last;
+        size_t index, n = 0;
+
+        for (uint32_t i = array->last; i > 0; i = all[i].before)
+                n++;
+        if (!bridge_pointer_index(token, &index) || index >= n)
+                return 0;
+        while (++index < n)
+                found = all[found].before;
+        return found;
+}
+
+int bridge_pointer_find(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,
+                        cel__json *ret_found)
+{
+        int r = items->n > 0 ? 0 : list_items(text, n, items);
+        const item *all = (const item *)items->bytes, *at = all;
+
+        *ret_found = (cel__json){CEL__JSON_NONE};
+        for (size_t i = 0; i < pointer->tokens_n && at; i++) {
+                int64_t found = at->kind == CEL__JSON_OBJECT ? find_member(text, all, at, pointer->tokens[i])
+                                                             : find_in_array(all, at, pointer->tokens[i]);
+
+                if (found <= 0)
+                        return (int)found;
+                at = &all[found];
+        }
+        if (at)
+                *ret_found = (cel__json){at->kind, at->has_escapes, text + at->begin, text + at->end};
+        return r;
 }

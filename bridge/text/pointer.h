@@ -5,9 +5,8 @@
 #ifndef CELADON_BRIDGE_POINTER_H
 #define CELADON_BRIDGE_POINTER_H
 
-#include <celadon/base.h>
-#include <jansson.h>
-#include <stdbool.h>
+#include "base/json.h"
+#include "bridge/text/text.h"
 
 enum { BRIDGE_POINTER_TOKENS_MAX = 32 };
 
@@ -23,11 +22,12 @@ int bridge_pointer_parse(const char *text, size_t n, bridge_pointer *ret_pointer
 
 void bridge_pointer_fini(bridge_pointer *pointer);
 
-/* What it points to, in `root`, of any kind; NULL if there is nothing. Borrowed. */
-json_t *bridge_pointer_get(const bridge_pointer *pointer, const json_t *root);
-
-/* The same in the `*n` bytes of `*text`, which are JSON, and become the slice that it points to. False: there is nothing. */
-bool bridge_pointer_find(const bridge_pointer *pointer, const char **text, size_t *n);
+/* Find the slice that it points to in the `n` bytes of `text`, which are JSON as Python writes it; NONE: there is nothing, or it is no JSON.
+ * `items` is empty, or has the text's items from an earlier call: so a text is read once, however many pointers look into it.
+ * Owns:   what is in `items` is yours; free it with bridge_text_fini().
+ * Errors: CEL_ENOMEM. */
+int bridge_pointer_find(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,
+                        cel__json *ret_found);
 
 /* The index that a token is in an array: digits without a leading zero. Returns false if it is none. */
 bool bridge_pointer_index(const char *token, size_t *ret_index);

@@ -11,38 +11,36 @@ static const char document[] = "{\"foo\": [\"bar\", \"baz\"], \"\": 0, \"a/b\": 
                                "\"g|h\": 4, \"i\\\\j\": 5, "
                                "\"k\\\"l\": 6, \" \": 7, \"m~n\": 8}";
 
-/* `root` is made of the document, in whose text the same is found. */
-static json_t *get(const json_t *root, const char *text)
+/* The pointer finds this slice of the text, or "", also when the text has been read before. */
+static void check_found(const char *text, const char *written, const char *expected)
 {
+        bridge_text items = {0};
         bridge_pointer pointer;
         const char *why = NULL;
+        cel__json found;
 
-        CHECK_INT(bridge_pointer_parse(text, strlen(text), &pointer, &why), 0);
-        json_t *found = bridge_pointer_get(&pointer, root);
-        const char *slice = document;
-        size_t n = strlen(document);
-        json_auto_t *in_text = root && bridge_pointer_find(&pointer, &slice, &n)
-                                       ? json_loadb(slice, n, JSON_DECODE_ANY, NULL)
-                                       : NULL;
-
-        CHECK(found ? json_equal(found, in_text) : !in_text);
+        CHECK_INT(bridge_pointer_parse(written, strlen(written), &pointer, &why), 0);
+        for (unsigned i = 0; i < 2; i++) {
+                CHECK_INT(bridge_pointer_find(&pointer, text, strlen(text), &items, &found), 0);
+                cel_auto_free char *slice = found.kind ? strndup(found.begin, cel__json_bytes(&found))
+                                                       : strdup("");
+                CHECK_STR(slice, expected);
+        }
+        bridge_text_fini(&items);
         bridge_pointer_fini(&pointer);
-        return found;
 }
 
 TEST(the_examples_of_the_rfc_point_where_it_says)
 {
         static const char *const numbers[] = {"/",     "/a~1b", "/c%d", "/e^f", "/g|h",
                                               "/i\\j", "/k\"l", "/ ",   "/m~0n"};
-        json_t *root = json_loads(document, 0, NULL);
 
-        CHECK(get(root, "") == root);
-        CHECK_INT(json_array_size(get(root, "/foo")), 2);
-        CHECK_STR(json_string_value(get(root, "/foo/0")), "bar");
-        CHECK_STR(json_string_value(get(root, "/foo/1")), "baz");
+        check_found(document, "", document);
+        check_found(document, "/foo", "[\"bar\", \"baz\"]");
+        check_found(document, "/foo/0", "\"bar\"");
+        check_found(document, "/foo/1", "\"baz\"");
         for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
-                CHECK_INT(json_integer_value(get(root, numbers[i])), i);
-        json_decref(root);
+                check_found(document, numbers[i], (char[]){(char)('0' + i), '\0'});
 }
 
 TEST(a_pointer_to_nothing_finds_nothing)
@@ -50,13 +48,22 @@ TEST(a_pointer_to_nothing_finds_nothing)
         static const char *const nothing[] = {
                 "/x",     "/foo/2",   "/foo/-", "/foo/00", "/foo/01",
                 "/foo/x", "/foo/0/x", "/foo/",  "//",      "/foo/99999999999999999999",
-                "/ /x"};
-        json_t *root = json_loads(document, 0, NULL);
+                "/ /x",   "/ /0"};
 
         for (size_t i = 0; i < sizeof(nothing) / sizeof(nothing[0]); i++)
-                CHECK(!get(root, nothing[i]));
-        CHECK(!get(NULL, "/foo"));
-        json_decref(root);
+                check_found(document, nothing[i], "");
+        check_found("", "", "");
+        check_found("{\"a\": 1", "/a", "");
+}
+
+TEST(of_several_members_with_one_name_the_last_counts)
+{
+        static const char text[] =
+                "{\"a\": {\"b\": 1, \"c\": 2}, \"x\": [[], {}], \"\\u0061\": {\"b\": 19.90}}";
+
+        check_found(text, "/a/b", "19.90");
+        check_found(text, "/a/c", "");
+        check_found(text, "/x/1", "{}");
 }
 
 TEST(what_is_no_pointer_is_refused_with_a_reason)
