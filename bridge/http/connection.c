@@ -322,7 +322,8 @@ int bridge_http_attend(cel_ctx *ctx, bridge_http_request *request, cel_task_fn f
                 CEL_WITHIN_MS(ctx, ATTEND_MS);
 
                 cel_await(ctx, cel_task_future(task), NULL);
-                if (!cel_future_done(cel_task_future(task)) && !client_is_there(ctx, c)) {
+                if (!cel_future_done(cel_task_future(task)) &&
+                    (cel_ctx_canceled(ctx) || !client_is_there(ctx, c))) {
                         c->is_gone = true;
                         r = CEL_ECLOSED;
                 }

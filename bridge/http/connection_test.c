@@ -336,6 +336,20 @@ TEST(a_client_that_has_ended_its_side_gets_its_answer_if_that_comes_soon)
         world_fini(&w);
 }
 
+TEST(a_server_ends_while_a_client_that_has_ended_its_side_waits_for_an_answer)
+{
+        world w;
+
+        world_init(&w);
+        int fd = dial(&w);
+        say(&w, fd, "GET /call HTTP/1.1\r\nHost: a\r\n\r\n");
+        CHECK_INT(shutdown(fd, SHUT_WR), 0);
+        fixture_advance_ms(&w.f, 1000);
+        world_fini(&w);
+        CHECK(has_ended(fd));
+        close(fd);
+}
+
 TEST(when_all_connections_are_taken_the_one_that_is_silent_for_the_longest_ends)
 {
         static const char wait[] = "GET /wait HTTP/1.1\r\nHost: a\r\n\r\n",

@@ -85,7 +85,7 @@ int bridge_http_read_body(cel_ctx *ctx, bridge_http_request *request, bridge_tex
 /* Run `fn` in a task of its own, and cancel it if the client leaves meanwhile. One that only ends its side may still listen, and has some
  * seconds more. All of the body has been read.
  * Waits:  until it has ended.
- * Errors: CEL_ECLOSED: the client has left; as cel_spawn(). */
+ * Errors: CEL_ECLOSED: the client has left, or the server ends; as cel_spawn(). */
 int bridge_http_attend(cel_ctx *ctx, bridge_http_request *request, cel_task_fn fn, void *arg);
 
 /* Send request->answer. Nothing happens if the client has gone.
