@@ -344,7 +344,8 @@ int faults_strike(cel_ctx *ctx, void *unused)
         if ((sim.plan.is_short || sim.plan.is_cold) && bit % 2)
                 while (kind->strike != (sim.plan.is_short ? fail_allocation : freeze_bridge))
                         kind = &kinds[draw_below(&f.dice, KINDS)];
-        while (sim.plan.is_gentle && kind->strike != stop_bridge && kind->strike != reload_bridge)
+        while (sim.plan.is_gentle && kind->strike != reload_bridge &&
+               (kind->strike != stop_bridge || sim.plan.is_alone))
                 kind = &kinds[draw_below(&f.dice, KINDS)];
         f.ms = 1 + (toss(&f) ? draw_up_to(&f.dice, LASTS_MS_MAX) : draw_below(&f.dice, LASTS_MS_MAX));
         if (!take_aim(&f, kind->aim))

@@ -99,6 +99,9 @@ void plan_draw(uint64_t seed)
                 p->shape = draw_below(dice, p->has_batches ? 2 : sizeof(shapes) / sizeof(shapes[0]));
         p->is_short = draw_below(dice, 4) == 0;
         p->is_cold = p->is_ordered && !p->is_short && draw_below(dice, 2);
+        p->is_alone = p->is_ordered && p->bridges_n == 1 && !p->is_short && !p->is_cold &&
+                      draw_below(dice, 2);
+        p->is_gentle |= p->is_alone;
         tell("plan",
              "%s%s%s%s; events: %u, routes: %u, bridges: %u, concurrency: %u, heartbeat: %u s, hold_max: %u s",
              sources[p->source].name, p->is_quorum ? ", quorum" : "", p->is_ordered ? ", with an order" : "",
@@ -114,7 +117,8 @@ static void write_route(FILE *file, unsigned place, unsigned route)
         if (p->source > FROM_NOTIFICATIONS)
                 snprintf(keys, sizeof(keys), ", server: bridge-%u", place);
         else
-                snprintf(keys, sizeof(keys), "%s%s", p->is_ordered ? ", single_active_consumer: true" : "",
+                snprintf(keys, sizeof(keys), "%s%s",
+                         p->is_ordered && !p->is_alone ? ", single_active_consumer: true" : "",
                          p->is_quorum && p->source == FROM_BINDING ? ", quorum: true" : "");
         fprintf(file, "  - name: %c\n    from: {", 'a' + route);
         fprintf(file, sources[p->source].from, keys);

@@ -53,7 +53,7 @@ void senders_declare(bool is_otherwise)
                 cel_headers_set_str(arguments, "x-queue-type", "quorum");
                 cel_headers_set_int(arguments, "x-delivery-limit", DELIVERIES_MAX);
         }
-        if (p->is_ordered)
+        if (p->is_ordered && !p->is_alone)
                 cel_headers_set_bool(arguments, "x-single-active-consumer", true);
         if (is_otherwise)
                 cel_headers_set_int(arguments, "x-max-length", 10 * EVENTS_MAX);

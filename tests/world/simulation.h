@@ -57,6 +57,7 @@ typedef struct plan {
         bool is_gentle; /* bridges are stopped and reloaded, and nothing else happens: that may cost nothing */
         bool is_short;  /* of memory: every other fault is that */
         bool is_cold;   /* likewise a bridge that is frozen, which an order minds most */
+        bool is_alone; /* an order without a single active consumer: the bridge keeps it by itself, through reloads */
         unsigned bridges_n, routes_n, events_n, faults_n, clients_n;
         unsigned shape; /* what the bridge makes of an event's content: see plan.c */
         unsigned concurrency, heartbeat_s, hold_s;
