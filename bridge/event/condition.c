@@ -202,7 +202,7 @@ typedef struct parser {
         char *why;
 } parser;
 
-CEL_PRINTF(3, 4) static int refuse(parser *p, const char *at, const char *format, ...)
+CEL_PRINTF(3, 4) static int refuse_condition(parser *p, const char *at, const char *format, ...)
 {
         va_list arguments;
 
@@ -301,21 +301,24 @@ static int compile_regex(parser *p, const char *start, const char *pattern)
         char problem[128];
 
         if (strlen(pattern) > BRIDGE_REGEX_BYTES_MAX)
-                return refuse(p, start, "a pattern has %zu bytes, it may have %d at most", strlen(pattern),
-                              BRIDGE_REGEX_BYTES_MAX);
+                return refuse_condition(p, start, "a pattern has %zu bytes, it may have %d at most",
+                                        strlen(pattern), BRIDGE_REGEX_BYTES_MAX);
         if (has_back_reference(pattern))
-                return refuse(p, start,
-                              "a pattern refers back with \\1 or the like, which may take for ever, write it "
-                              "without");
+                return refuse_condition(
+                        p, start,
+                        "a pattern refers back with \\1 or the like, which may take for ever, write it "
+                        "without");
         if (pattern_cost(&at, 16) > BRIDGE_REGEX_COST_MAX)
-                return refuse(p, start, "a pattern repeats or nests too much, write smaller counts");
+                return refuse_condition(p, start,
+                                        "a pattern repeats or nests too much, write smaller counts");
         int r = regcomp(&p->c->regex, pattern, flags);
 
         if (r == REG_ESPACE)
                 return CEL_ENOMEM;
         if (r != 0) {
                 regerror(r, &p->c->regex, problem, sizeof(problem));
-                return refuse(p, start, "a pattern is no POSIX extended regular expression: %s", problem);
+                return refuse_condition(p, start, "a pattern is no POSIX extended regular expression: %s",
+                                        problem);
         }
         p->c->has_regex = true;
         return 0;
@@ -329,7 +332,7 @@ static int add_value(parser *p, const char *start, const char *text, size_t n)
                 return CEL_ENOMEM;
         if (p->c->values_n == BRIDGE_CONDITION_VALUES_MAX) {
                 free(copy);
-                return refuse(p, start, "has more than %d values", BRIDGE_CONDITION_VALUES_MAX);
+                return refuse_condition(p, start, "has more than %d values", BRIDGE_CONDITION_VALUES_MAX);
         }
         p->c->values[p->c->values_n++] = copy;
         return 0;
@@ -348,16 +351,17 @@ static int parse_value(parser *p, const char *ends)
                 while (n > 0 && strchr(" \t", start[n - 1]))
                         n--;
                 return n > 0 ? add_value(p, start, start, n)
-                             : refuse(p, start, "has no value here, write one, or \"\" for an empty text");
+                             : refuse_condition(p, start,
+                                                "has no value here, write one, or \"\" for an empty text");
         }
         if (!bridge_text_put_quoted(&quoted, &p->at))
-                r = refuse(p, start, "a text in quotes has no end, add \"");
+                r = refuse_condition(p, start, "a text in quotes has no end, add \"");
         else
                 r = quoted.error < 0 ? quoted.error : add_value(p, start, quoted.bytes, quoted.n);
         bridge_text_fini(&quoted);
         skip_spaces(p);
         if (r >= 0 && *p->at && !strchr(ends, *p->at))
-                r = refuse(p, p->at, "has more behind a text in quotes, remove it");
+                r = refuse_condition(p, p->at, "has more behind a text in quotes, remove it");
         return r;
 }
 
@@ -385,7 +389,7 @@ static int parse_exists(parser *p)
         p->c->expect_exists = !*p->at || strcasecmp(p->at, "true") == 0;
         if (p->c->expect_exists || strcasecmp(p->at, "false") == 0)
                 return 0;
-        return refuse(p, p->at, "exists takes no value, or true or false");
+        return refuse_condition(p, p->at, "exists takes no value, or true or false");
 }
 
 static int parse_operand(parser *p)
@@ -400,7 +404,7 @@ static int parse_operand(parser *p)
         if (r >= 0 && p->c->op == OP_REGEX)
                 r = compile_regex(p, start, p->c->values[0]);
         if (r >= 0 && (p->c->op == OP_GT || p->c->op == OP_LT) && !parse_number(p->c->values[0], &number))
-                r = refuse(p, start, "%s needs a number, such as 4096", operator_names[p->c->op]);
+                r = refuse_condition(p, start, "%s needs a number, such as 4096", operator_names[p->c->op]);
         return r;
 }
 
@@ -433,9 +437,10 @@ static int parse_operator(parser *p)
         meant = find_sign(word);
         if (!meant)
                 meant = bridge_suggest(word, operator_names, OPERATORS_N);
-        return refuse(p, p->at, "%s operator%s%s%s Known operators: eq, ne, glob, regex, in, exists, gt, lt",
-                      n > 0 ? "unknown" : "needs an", meant ? ", did you mean \"" : ".", meant ? meant : "",
-                      meant ? "\"?" : "");
+        return refuse_condition(p, p->at,
+                                "%s operator%s%s%s Known operators: eq, ne, glob, regex, in, exists, gt, lt",
+                                n > 0 ? "unknown" : "needs an", meant ? ", did you mean \"" : ".",
+                                meant ? meant : "", meant ? "\"?" : "");
 }
 
 int bridge_condition_parse(const char *text, size_t *ret_offset, char why[BRIDGE_CONDITION_WHY_BYTES],
@@ -455,10 +460,10 @@ int bridge_condition_parse(const char *text, size_t *ret_offset, char why[BRIDGE
         int r = bridge_field_parse(p.at, n, &c->field, problem, sizeof(problem));
 
         if (r == CEL_EINVAL)
-                refuse(&p, p.at, "the field %s", problem);
+                refuse_condition(&p, p.at, "the field %s", problem);
         else if (r >= 0 && c->field.kind == BRIDGE_FIELD_KEY)
-                r = refuse(&p, p.at,
-                           "the field key is not there yet when events are chosen, write message_id");
+                r = refuse_condition(
+                        &p, p.at, "the field key is not there yet when events are chosen, write message_id");
         p.at += n;
         skip_spaces(&p);
         if (r >= 0)

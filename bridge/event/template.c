@@ -297,7 +297,7 @@ static void part_fini(part *p)
 }
 
 /* Say what is wrong at `at`. Errors quote nothing of the text, which may be a secret with a brace in it. */
-CEL_PRINTF(3, 4) static int refuse(parser *p, const char *at, const char *format, ...)
+CEL_PRINTF(3, 4) static int refuse_template(parser *p, const char *at, const char *format, ...)
 {
         va_list arguments;
 
@@ -336,12 +336,12 @@ static int add_literal(parser *p, const char *text, size_t bytes)
 static int parse_default(parser *p, filter *f)
 {
         if (*p->at != ':' || p->at[1] != '"')
-                return refuse(p, p->at, "default needs a text in quotes, as in |default:\"none\"");
+                return refuse_template(p, p->at, "default needs a text in quotes, as in |default:\"none\"");
         p->at++;
         f->text.bytes_max = BRIDGE_TEMPLATE_BYTES_MAX;
         if (!bridge_text_put_quoted(&f->text, &p->at))
-                return refuse(p, p->at, "a text in quotes has no end, add \"");
-        return f->text.error == CEL_ETOOBIG ? refuse(p, p->at, "a default is longer than 8192 bytes")
+                return refuse_template(p, p->at, "a text in quotes has no end, add \"");
+        return f->text.error == CEL_ETOOBIG ? refuse_template(p, p->at, "a default is longer than 8192 bytes")
                                             : f->text.error;
 }
 
@@ -359,14 +359,16 @@ static int parse_filter(parser *p, part *place)
         if (f.kind == FILTERS_N) {
                 snprintf(word, sizeof(word), "%.*s", n < sizeof(word) ? (int)n : 0, start);
                 meant = bridge_suggest(word, filter_names, FILTERS_N);
-                return refuse(p, start,
-                              "unknown filter%s%s%s Known filters: url, json, b64, lower, default, required",
-                              meant ? ", did you mean \"" : ".", meant ? meant : "", meant ? "\"?" : "");
+                return refuse_template(
+                        p, start,
+                        "unknown filter%s%s%s Known filters: url, json, b64, lower, default, required",
+                        meant ? ", did you mean \"" : ".", meant ? meant : "", meant ? "\"?" : "");
         }
         if (f.kind == FILTER_URL && p->t->kind == BRIDGE_TEMPLATE_URL)
-                return refuse(p, start, "values in a URL are percent-encoded anyway, leave |url out");
+                return refuse_template(p, start,
+                                       "values in a URL are percent-encoded anyway, leave |url out");
         if (place->filters_n == BRIDGE_FILTERS_MAX)
-                return refuse(p, start, "a place has more than %d filters", BRIDGE_FILTERS_MAX);
+                return refuse_template(p, start, "a place has more than %d filters", BRIDGE_FILTERS_MAX);
         p->at += n;
         int r = f.kind == FILTER_DEFAULT ? parse_default(p, &f) : 0;
 
@@ -385,16 +387,17 @@ static int put_environment(parser *p, const part *place, const char *name, size_
         for (size_t i = 0; i < place->filters_n && r >= 0 && !value; i++)
                 value = place->filters[i].kind == FILTER_DEFAULT ? "" : NULL;
         if (r >= 0 && !value)
-                r = refuse(p, name, "the environment has no %s, set it, or add |default:\"...\"", copy);
+                r = refuse_template(p, name, "the environment has no %s, set it, or add |default:\"...\"",
+                                    copy);
         else if (r >= 0)
                 r = put_value(place, p->t->kind, value, &out);
         if (r >= 0)
                 r = add_literal(p, out.bytes ? out.bytes : "", out.n);
         else if (r != CEL_ENOMEM && value)
-                r = refuse(p, name, "%s from the environment is %s", copy,
-                           r == CEL_ETOOBIG  ? "too long"
-                           : r == CEL_EPROTO ? "no text without control characters"
-                                             : "empty");
+                r = refuse_template(p, name, "%s from the environment is %s", copy,
+                                    r == CEL_ETOOBIG  ? "too long"
+                                    : r == CEL_EPROTO ? "no text without control characters"
+                                                      : "empty");
         bridge_text_fini(&out);
         return r;
 }
@@ -407,14 +410,15 @@ static int parse_source(parser *p, part *place, size_t n)
 
         p->at += n;
         if (n == 0)
-                return refuse(p, start,
-                              "{} is empty, write {event_type}, {json:/POINTER} or another field, or {{ for "
-                              "a brace");
+                return refuse_template(
+                        p, start,
+                        "{} is empty, write {event_type}, {json:/POINTER} or another field, or {{ for "
+                        "a brace");
         if (n > 4 && memcmp(start, "env:", 4) == 0)
                 return 0;
         int r = bridge_field_parse(start, n, &place->field, why, sizeof(why));
 
-        return r == CEL_EINVAL ? refuse(p, start, "this field %s", why) : r;
+        return r == CEL_EINVAL ? refuse_template(p, start, "this field %s", why) : r;
 }
 
 /* A place, into `place`, which is the caller's to free; `p->at` is at its brace, then behind its end. */
@@ -431,7 +435,7 @@ static int parse_place(parser *p, part *place)
         if (r < 0)
                 return r;
         if (*p->at != '}')
-                return refuse(p, start, "a { has no matching }, add it, or write {{ for a brace");
+                return refuse_template(p, start, "a { has no matching }, add it, or write {{ for a brace");
         place->in_query = p->in_query;
         bool is_env = n > 4 && memcmp(source, "env:", 4) == 0;
         if (is_env && bridge_shows_names && p->t->kind != BRIDGE_TEMPLATE_WORD)
@@ -439,7 +443,8 @@ static int parse_place(parser *p, part *place)
         else if (is_env)
                 r = put_environment(p, place, source + 4, n - 4);
         else if (p->t->places_n == BRIDGE_TEMPLATE_PLACES_MAX)
-                r = refuse(p, start, "a template has more than %d places", BRIDGE_TEMPLATE_PLACES_MAX);
+                r = refuse_template(p, start, "a template has more than %d places",
+                                    BRIDGE_TEMPLATE_PLACES_MAX);
         p->at++;
         return r;
 }
@@ -481,7 +486,7 @@ static int parse_all(parser *p)
                 } else if (*p->at == '{') {
                         r = add_place(p);
                 } else {
-                        r = refuse(p, p->at, "a } has no { before it, write }} for a brace");
+                        r = refuse_template(p, p->at, "a } has no { before it, write }} for a brace");
                 }
         }
         return r;
@@ -496,8 +501,8 @@ static int check_dots(parser *p)
         bridge_template_skeleton(p->t, &skeleton);
         r = skeleton.error;
         if (r >= 0 && bridge_url_has_dots(skeleton.bytes))
-                r = refuse(p, p->text,
-                           "the path has a part that is . or .., which no URL with values may have");
+                r = refuse_template(p, p->text,
+                                    "the path has a part that is . or .., which no URL with values may have");
         bridge_text_fini(&skeleton);
         return r;
 }

@@ -155,7 +155,8 @@ typedef struct cel_notification_listener_options {
          * else consumes it by then, or when nobody has consumed it for a minute. */
         bool pool_temporary;
         bool queues_are_notifications; /* what is in `queues` is read as what comes by an exchange and topics is */
-        /* As parse_on_demand, for messages that are taken as they are: `unreadable` says whether one is JSON. */
+        /* As parse_on_demand, for messages that are taken as they are: `unreadable` says whether one is JSON.
+         * It is aligned since it has the place of what was reserved. */
         bool queues_on_demand __attribute__((aligned(sizeof(void *))));
         void *reserved[3]; /* for members of later versions: zero */
 } cel_notification_listener_options;
