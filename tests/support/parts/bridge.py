@@ -17,6 +17,7 @@ from .waiting import PATIENCE_S, Feed, TookTooLong
 # time, level, id, [task] and text
 _LINE = re.compile(r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z (ERROR|WARN|INFO|DEBUG) ([A-Z][A-Z0-9-]*) (?:\[[^]]*\] )?(.*)')
 _MARK = '--- read by now'
+_LOG_BYTES = 2**20  # that may wait to be read: a bridge leaves lines out when the pipe is full for 100 ms
 
 
 def program():
@@ -115,7 +116,8 @@ class Bridge:
         self.config_path = _write_config(config)
         self.log = Feed('bridge log')
         self._marks = Feed('marks in the log of a bridge')
-        self._process = self._spawn(flags, stderr=subprocess.PIPE, text=True, errors='replace', env={**os.environ, **(environment or {})})
+        self._process = self._spawn(flags, stderr=subprocess.PIPE, pipesize=_LOG_BYTES, text=True, errors='replace',
+                                    env={**os.environ, **(environment or {})})
         self._reader = process.follow(self._process.stderr, self._take_line)
 
     def _spawn(self, flags, **options):
