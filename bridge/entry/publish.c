@@ -104,7 +104,7 @@ int bridge_entry_declare(cel_ctx *ctx, const bridge_entry *entry)
                 return r; /* one that is there is used as it is */
         r = cel_transport_declare_queue(ctx, entry->outlet->transport, &queue);
         cel_transport_forget_queue(entry->outlet->transport, &queue);
-        return r == CEL_ECONFLICT ? 0 : r;
+        return r == CEL_ECONFLICT || r == CEL_ECLOSED ? 0 : r; /* another request was quicker */
 }
 
 /* Turn the reason why a message is not stored into an answer. */

@@ -50,7 +50,9 @@ int bridge_own_declare(cel_ctx *ctx, cel_transport *transport, const bridge_rout
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
         r = cel_transport_declare_queue(ctx, transport, &queue);
         cel_transport_forget_queue(transport, &queue); /* who consumes it has it declared from now on */
-        return r == CEL_ECONFLICT ? 0 : r;             /* it is there, with other settings */
+
+        /* It is there with other settings, or another event has declared and forgotten it just now. If not, the copy comes back. */
+        return r == CEL_ECONFLICT || r == CEL_ECLOSED ? 0 : r;
 }
 
 /* RabbitMQ returns a message for which there is no queue, and drops one whose time is over. To ask for the queue by its name would cost a
