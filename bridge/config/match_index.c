@@ -303,11 +303,11 @@ static int find_by_field(const section **s, const section *end, const bridge_eve
 static int find(const bridge_match_index *index, const bridge_event *event, uint64_t *found)
 {
         const section *s = index->sections, *end = s + index->sections_n;
-        bool is_closed = event->notification->unreadable || bridge_event_is_too_large(event);
+        bool is_unread = event->notification->unreadable || bridge_event_is_too_large(event);
         int r = 0;
 
         memcpy(found, index->always, index->words * sizeof(*found));
-        for (size_t i = 0; i < index->words && is_closed; i++)
+        for (size_t i = 0; i < index->words && is_unread; i++)
                 found[i] |= index->readers[i];
         while (s < end && r >= 0) {
                 r = find_by_field(&s, end, event, found);

@@ -51,7 +51,7 @@ int bridge_own_declare(cel_ctx *ctx, cel_transport *transport, const bridge_rout
         r = cel_transport_declare_queue(ctx, transport, &queue);
         cel_transport_forget_queue(transport, &queue); /* who consumes it has it declared from now on */
 
-        /* It is there with other settings, or another event has declared and forgotten it just now. If not, the copy comes back. */
+        /* CEL_ECLOSED: another event has declared and forgotten it just now. A copy that finds no queue is returned, and sent again. */
         return r == CEL_ECONFLICT || r == CEL_ECLOSED ? 0 : r;
 }
 
