@@ -12,6 +12,7 @@
 
 #include <assert.h>
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -241,6 +242,17 @@ static int learn_what_outlasts(cel_ctx *ctx, bridge_inlet *inlet)
         return bridge_needs_outlasts(ctx, inlet->transport, &config->from, &inlet->outlasts);
 }
 
+/* Close it over this error, which is returned. Its events go back at once, since they may be waiting for the end of the start. */
+static int abandon_inlet(cel_ctx *ctx, bridge_inlet *inlet, int error)
+{
+        char why[512];
+        CEL_WITHIN_MS(ctx, 0);
+
+        snprintf(why, sizeof(why), "%s", cel_ctx_error_text(ctx, error));
+        bridge_inlet_close(ctx, inlet);
+        return cel_fail(ctx, error, "%s", why);
+}
+
 static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
 {
         const bridge_source *source = inlet->source;
@@ -259,16 +271,9 @@ static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
         if (source->route ? source->route->shut > 0
                           : source->sharers && source->sharers->resting == source->sharers->n)
                 bridge_source_pause(source, true); /* events may have come before, and opened a breaker */
-        unsigned tries = 0;
-        do /* a close would wait for events that cannot go yet */
-                r = learn_what_outlasts(ctx, inlet);
-        while (r == CEL_ENOMEM && await_turn(ctx, source, ++tries));
-        if (r < 0) {
-                r = name_route_in_error(ctx, inlet, r);
-                if (r != CEL_ECANCELED) /* else the source ends, and closes it in its time */
-                        bridge_inlet_close(ctx, inlet);
-                return r;
-        }
+        r = learn_what_outlasts(ctx, inlet);
+        if (r < 0) /* a source that ends closes it in its time */
+                return name_route_in_error(ctx, inlet, r == CEL_ECANCELED ? r : abandon_inlet(ctx, inlet, r));
         warn_of_others(source->config);
         return 0;
 }
