@@ -405,7 +405,7 @@ int bridge_deliver_from(cel_ctx *ctx, bridge_inlet *inlet, const cel_notificatio
 
         bridge_journal_enter(ctx, route, &event, n->raw, &attempts);
         int r = CEL_REQUEUE;
-        if (bridge_source_enter(ctx, inlet->source)) {
+        if (bridge_inlet_enter(ctx, inlet)) {
                 r = bridge_reading_init(&reading, &route->config->from, n, rpc);
                 reading.event.route = route->config->name;
                 if (r >= 0)
@@ -430,7 +430,7 @@ int bridge_deliver_invalid_to(cel_ctx *ctx, bridge_route *route, const bridge_in
 
         bridge_journal_enter(ctx, route, &event, message, &attempts);
         int r = CEL_REQUEUE;
-        if (bridge_source_enter(ctx, inlet->source)) {
+        if (bridge_inlet_enter(ctx, inlet)) {
                 snprintf(attempts.error, sizeof(attempts.error), "%s", why);
                 cel_ctx_set_request_id(ctx, message->message_id ? message->message_id : "");
                 r = bridge_dead_letter(ctx, route, message,

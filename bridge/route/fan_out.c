@@ -332,7 +332,7 @@ int bridge_fan_out(cel_ctx *ctx, const cel_notification *n, void *arg)
         bridge_inlet *inlet = arg;
         bridge_reading reading;
 
-        if (!bridge_source_enter(ctx, inlet->source))
+        if (!bridge_inlet_enter(ctx, inlet))
                 return CEL_REQUEUE;
         int r = bridge_reading_init(&reading, &inlet->source->config->from, n, NULL);
         if (r >= 0)
@@ -345,7 +345,7 @@ int bridge_fan_out_invalid(cel_ctx *ctx, const cel_message *message, int error, 
 {
         bridge_inlet *inlet = arg;
 
-        if (!bridge_source_enter(ctx, inlet->source))
+        if (!bridge_inlet_enter(ctx, inlet))
                 return CEL_REQUEUE;
         const sharing s = {.inlet = inlet};
         const part p = {.sharing = &s, .route = inlet->source->sharers->fallback};

@@ -176,7 +176,7 @@ static int handle_call(cel_ctx *ctx, const bridge_inlet *inlet, cel_request *req
         int r = CEL_ECANCELED;
 
         bridge_journal_enter(ctx, route, &call, &in->raw, &attempts);
-        if (bridge_source_enter(ctx, inlet->source))
+        if (bridge_inlet_enter(ctx, inlet))
                 r = call_api(ctx, route, request,
                              &(bridge_event){.notification = &in->form,
                                              .route = route->config->name,

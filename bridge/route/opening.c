@@ -242,7 +242,7 @@ static int learn_what_outlasts(cel_ctx *ctx, bridge_inlet *inlet)
         return bridge_needs_outlasts(ctx, inlet->transport, &config->from, &inlet->outlasts);
 }
 
-/* Close it over this error, which is returned. Its events go back at once, since they may be waiting for the end of the start. */
+/* Close it over this error, which is returned. Its events go back at once, since they wait at its door. */
 static int abandon_inlet(cel_ctx *ctx, bridge_inlet *inlet, int error)
 {
         char why[512];
@@ -251,6 +251,23 @@ static int abandon_inlet(cel_ctx *ctx, bridge_inlet *inlet, int error)
         snprintf(why, sizeof(why), "%s", cel_ctx_error_text(ctx, error));
         bridge_inlet_close(ctx, inlet);
         return cel_fail(ctx, error, "%s", why);
+}
+
+static int take_events(cel_ctx *ctx, bridge_inlet *inlet)
+{
+        const bridge_source *source = inlet->source;
+        int r = inlet->kind->open(ctx, inlet);
+
+        if (r < 0)
+                return name_route_in_error(ctx, inlet, r);
+        if (source->route ? source->route->shut > 0
+                          : source->sharers && source->sharers->resting == source->sharers->n)
+                bridge_source_pause(source, true); /* events may have come before, and opened a breaker */
+        r = learn_what_outlasts(ctx, inlet);
+        if (r < 0) /* a source that ends closes it in its time */
+                return name_route_in_error(ctx, inlet, r == CEL_ECANCELED ? r : abandon_inlet(ctx, inlet, r));
+        warn_of_others(source->config);
+        return 0;
 }
 
 static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
@@ -265,17 +282,15 @@ static int open_inlet(cel_ctx *ctx, bridge_inlet *inlet)
         r = have_needs(ctx, inlet);
         if (r < 0 || inlet->unneeded || (source->after && !cel_future_done(source->after)))
                 return r;
-        r = inlet->kind->open(ctx, inlet);
+        if (source->config->flow.order == BRIDGE_ORDER_NONE)
+                return take_events(ctx, inlet);
+        /* No event goes before it is known what outlasts a connection. */
+        r = cel_mutex_lock(ctx, inlet->door);
         if (r < 0)
-                return name_route_in_error(ctx, inlet, r);
-        if (source->route ? source->route->shut > 0
-                          : source->sharers && source->sharers->resting == source->sharers->n)
-                bridge_source_pause(source, true); /* events may have come before, and opened a breaker */
-        r = learn_what_outlasts(ctx, inlet);
-        if (r < 0) /* a source that ends closes it in its time */
-                return name_route_in_error(ctx, inlet, r == CEL_ECANCELED ? r : abandon_inlet(ctx, inlet, r));
-        warn_of_others(source->config);
-        return 0;
+                return r;
+        r = take_events(ctx, inlet);
+        cel_mutex_unlock(ctx, inlet->door);
+        return r;
 }
 
 /* A broker that is away, or does not answer, holds up no other one. */
@@ -352,6 +367,8 @@ static int add_inlets(cel_ctx *ctx, bridge_source *source, const bridge_kind *ki
                 inlet->source = source;
                 inlet->own = inlet->unneeded = own;
                 source->inlets_n++;
+                if (cel_mutex_new(&inlet->door) < 0)
+                        return CEL_ENOMEM;
         }
         return 0;
 }
@@ -360,12 +377,8 @@ int bridge_source_init(cel_ctx *ctx, bridge_source *source, const bridge_kind *o
 {
         int r = cel_future_new(&source->go);
 
-        if (r >= 0)
-                r = cel_mutex_new(&source->door);
-        if (r < 0)
-                return r;
         source->inlets = calloc(2 * source->config->from.transport->brokers_n, sizeof(*source->inlets));
-        if (!source->inlets)
+        if (r < 0 || !source->inlets)
                 return CEL_ENOMEM;
         if (!source->route || !source->config->from.shared)
                 r = add_inlets(ctx, source, bridge_kinds[source->config->from.kind], false);
@@ -380,11 +393,11 @@ void bridge_source_fini(cel_ctx *ctx, bridge_source *source)
                 assert(!bridge_inlet_is_open(inlet) && !inlet->opener);
                 bridge_broker_part(ctx, inlet->broker, inlet->transport, source->config);
                 bridge_broker_put(ctx, &source->fleet->brokers, inlet->broker);
+                cel_mutex_free(inlet->door);
                 free(inlet->refusal);
         }
         free(source->inlets);
         bridge_sharers_free(source->sharers);
-        cel_mutex_free(source->door);
         cel_future_unref(source->go);
         cel_future_unref(source->stop);
         cel_future_unref(source->after);

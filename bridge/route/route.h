@@ -115,6 +115,9 @@ struct bridge_inlet {
         /* Owned; opens the inlet later, see opening.h. NULL unless it runs. */
         cel_task *opener;
 
+        /* Owned; NULL in tests. An event that waits for the source's `go` holds it, so that no later one overtakes. */
+        cel_mutex *door;
+
         /* Without an order NONE, because nobody has asked. */
         bridge_outlasts outlasts;
 
@@ -141,10 +144,8 @@ typedef struct bridge_source {
         bridge_inlet *inlets;
         size_t inlets_n;
 
-        /* Owned. Complete: events may be handled; with an error: they go back. A task that waits for it holds `door`, also owned, so that no
-         * event overtakes another. */
+        /* Owned. Complete: events may be handled; with an error: they go back. */
         cel_future *go;
-        cel_mutex *door;
 
         /* References. Complete: the source takes no more; it may begin to take events. `after` is NULL where it may at once. */
         cel_future *stop, *after;

@@ -36,14 +36,14 @@ void bridge_source_stop(const bridge_source *source)
         cel_future_complete(source->stop, 0, NULL); /* only now the handlers know */
 }
 
-bool bridge_source_enter(cel_ctx *ctx, const bridge_source *source)
+bool bridge_inlet_enter(cel_ctx *ctx, const bridge_inlet *inlet)
 {
-        if (!source->go)
+        if (!inlet->door)
                 return true;
-        if (cel_mutex_lock(ctx, source->door) < 0)
+        if (cel_mutex_lock(ctx, inlet->door) < 0)
                 return false;
-        int r = cel_await(ctx, source->go, NULL);
-        cel_mutex_unlock(ctx, source->door);
+        int r = cel_await(ctx, inlet->source->go, NULL);
+        cel_mutex_unlock(ctx, inlet->door);
         return r >= 0;
 }
 

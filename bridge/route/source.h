@@ -27,7 +27,7 @@ void bridge_source_stop(const bridge_source *source);
 /* May events be handled, or does it first have to be known whether all routes of the configuration can start? Returns false when
  * they cannot: the event goes back, as if the source had never been. Events come through in the order in which they asked.
  * Waits:  until that is known, the deadline or cancellation. */
-bool bridge_source_enter(cel_ctx *ctx, const bridge_source *source);
+bool bridge_inlet_enter(cel_ctx *ctx, const bridge_inlet *inlet);
 
 /* Have no event begin any more, or have them begin again. Never waits. */
 void bridge_source_pause(const bridge_source *source, bool pause);

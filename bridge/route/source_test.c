@@ -8,6 +8,7 @@ enum { EVENTS = 3 };
 typedef struct world {
         fixture f;
         bridge_source source;
+        bridge_inlet inlet;
         char log[EVENTS + 1];
         unsigned log_n;
 } world;
@@ -21,7 +22,7 @@ static int enter(cel_ctx *ctx, void *arg)
 {
         event *e = arg;
 
-        if (bridge_source_enter(ctx, &e->w->source))
+        if (bridge_inlet_enter(ctx, &e->w->inlet))
                 e->w->log[e->w->log_n++] = e->name;
         return 0;
 }
@@ -45,14 +46,14 @@ static int open_the_door(cel_ctx *ctx, void *arg)
 
 TEST(events_that_came_during_the_start_are_not_overtaken)
 {
-        world w = {.f = fixture_new()};
+        world w = {.f = fixture_new(), .inlet.source = &w.source};
 
         CHECK_INT(cel_future_new(&w.source.go), 0);
-        CHECK_INT(cel_mutex_new(&w.source.door), 0);
+        CHECK_INT(cel_mutex_new(&w.inlet.door), 0);
         fixture_spawn(&w.f, "start", open_the_door, &w);
         fixture_settle(&w.f);
         CHECK_STR(w.log, "abc");
-        cel_mutex_free(w.source.door);
+        cel_mutex_free(w.inlet.door);
         cel_future_unref(w.source.go);
         fixture_free(&w.f);
 }
