@@ -3,6 +3,8 @@
 
 Design notes. The application asks this process about each request, over a Unix socket. So a request is known here the moment
 it arrives, a test decides about each answer in plain Python, and it can let requests wait as long as it likes.
+
+To start uWSGI costs more than many a test does, so one that is done serves the next API. nginx tells it with each request whom to ask.
 """
 
 import contextlib
@@ -49,7 +51,8 @@ http {{
         {tls}
         location / {{
             include /etc/nginx/uwsgi_params;
-            uwsgi_pass unix:{folder}/uwsgi.sock;
+            uwsgi_pass unix:{uwsgi};
+            uwsgi_param CELADON_RECORDER {recorder};
             uwsgi_param HTTP_X_CLIENT $ssl_client_s_dn if_not_empty;
             uwsgi_ignore_client_abort on;  # a request that arrived is handled, even if its sender is gone
             uwsgi_read_timeout 600s;
@@ -115,14 +118,34 @@ class Listener:
             self._on_connection(connection)
 
 
+def _spawn(argv, log):
+    started = process.spawn(argv, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, errors='replace',
+                            env={'PATH': '/usr/sbin:/usr/bin:/sbin:/bin'})
+    process.follow(started.stderr, lambda line: log.append(line or ''))
+    return started
+
+
+def _start_uwsgi():
+    """Returns its socket. It ends with this process."""
+    path, log = os.path.join(process.make_folder(), 'uwsgi.sock'), Feed('uWSGI')
+    _spawn(['uwsgi', '--plugin', 'python3', '--wsgi-file', APPLICATION, '--socket', path, '--chmod-socket=600', '--processes', '1',
+            '--threads', str(THREADS), '--need-app', '--disable-logging', '--no-site'], log)
+    log.first(lambda line: line.startswith('spawned uWSGI worker'), what='its start')
+    return path
+
+
 class Api:
     """`respond(request)` gives the status of each answer, or the status and a dictionary of headers, with a `body` if it has one
     of its own, and may wait; 200 unless a test says otherwise."""
 
+    _idle_uwsgis = []  # their sockets
+
     def __init__(self):
         self._folder = process.make_folder()
-        self._nginx = self._uwsgi = None
-        self._applications_started = Feed('uWSGI')
+        self._nginx = self._recorder = None
+        self._uwsgi = self._idle_uwsgis.pop() if self._idle_uwsgis else _start_uwsgi()
+        self._connections = []  # of the application's threads
+        self._tls = ''
         self._counting = threading.Lock()
         self._in_flight = 0
         self.in_flight_max = 0
@@ -132,10 +155,7 @@ class Api:
         self.port = process.free_port()
         self.url = f'http://127.0.0.1:{self.port}'
         self.respond = lambda request: 200
-        self._recorder_path = os.path.join(self._folder, 'recorder.sock')
-        self._recorder = Listener(socket.AF_UNIX, self._recorder_path, self._on_connection)
         self.certificates = self.https_url = None  # until certify()
-        self._write_config()
 
     def __enter__(self):
         return self.start()
@@ -145,16 +165,14 @@ class Api:
 
     def start(self):
         """Start it, for the first time or again on the same port, and wait until it serves."""
-        known = len(self._applications_started)
         begun = len(self.log)
-        socket_path = os.path.join(self._folder, 'uwsgi.sock')
-        if os.path.exists(socket_path):
-            os.unlink(socket_path)
-        self._uwsgi = self._spawn(['uwsgi', '--plugin', 'python3', '--wsgi-file', APPLICATION, '--socket', socket_path,
-                                   '--chmod-socket=600', '--processes', '1', '--threads', str(THREADS), '--need-app',
-                                   '--disable-logging', '--no-site'], CELADON_RECORDER=self._recorder_path)
-        self._applications_started.wait_for(known + 1)
-        self._nginx = self._spawn(['nginx', '-p', self._folder, '-c', os.path.join(self._folder, 'nginx.conf')])
+        recorder = os.path.join(self._folder, f'recorder-{begun}.sock')  # a new one: no request from before finds it
+        self._recorder = Listener(socket.AF_UNIX, recorder, self._on_connection)
+        config = os.path.join(self._folder, 'nginx.conf')
+        with open(config, 'w', encoding='utf-8') as file:
+            file.write(NGINX.format(folder=self._folder, port=self.port, tls=self._tls, uwsgi=self._uwsgi, recorder=recorder,
+                                    user='user root;' if os.geteuid() == 0 else ''))
+        self._nginx = _spawn(['nginx', '-p', self._folder, '-c', config], self.log)
         self.log.first(lambda line: 'start worker process ' in line, begun, what='nginx to start')
         return self
 
@@ -166,18 +184,21 @@ class Api:
             self._tls_port = process.free_port()
             self.https_url = f'https://localhost:{self._tls_port}'
         certificate, key = self.certificates.server(name)
-        self._write_config(TLS.format(
+        self._tls = TLS.format(
             port=self._tls_port, certificate=certificate, key=key,
-            clients=f'ssl_client_certificate {self.certificates.ca}; ssl_verify_client on; ssl_protocols TLSv1.2 TLSv1.3;' if clients else ''))
+            clients=f'ssl_client_certificate {self.certificates.ca}; ssl_verify_client on; ssl_protocols TLSv1.2 TLSv1.3;' if clients else '')
         return self
 
     def stop(self):
         """Stop it at once: connections break, requests that wait stay without an answer."""
         if self._nginx:
             process.end(self._nginx, signal.SIGTERM)  # to nginx this means at once; it waits for its worker to be gone
-        if self._uwsgi:
-            process.end(self._uwsgi)
-        self._nginx = self._uwsgi = None
+        if self._recorder:
+            self._recorder.close()
+        while self._connections:  # which lets go of the threads that wait for an answer
+            with contextlib.suppress(OSError):  # closed already
+                self._connections.pop().shutdown(socket.SHUT_RDWR)
+        self._nginx = self._recorder = None
 
     def close_connections(self):
         """Close all connections, each when its request is answered."""
@@ -185,7 +206,7 @@ class Api:
 
     def close(self):
         self.stop()
-        self._recorder.close()
+        self._idle_uwsgis.append(self._uwsgi)
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def hold(self):
@@ -193,33 +214,19 @@ class Api:
         self.respond = Gate()
         return self.respond
 
-    def _write_config(self, tls=''):
-        with open(os.path.join(self._folder, 'nginx.conf'), 'w', encoding='utf-8') as file:
-            file.write(NGINX.format(folder=self._folder, port=self.port, tls=tls,
-                                    user='user root;' if os.geteuid() == 0 else ''))
-
-    def _spawn(self, argv, **environment):
-        started = process.spawn(argv, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                                stderr=subprocess.PIPE, text=True, errors='replace',
-                                env={'PATH': '/usr/sbin:/usr/bin:/sbin:/bin', **environment})
-        process.follow(started.stderr, lambda line: self.log.append(line or ''))
-        return started
-
     def _on_connection(self, connection):
+        self._connections.append(connection)
         threading.Thread(target=self._serve, args=(connection,), daemon=True).start()
 
     def _serve(self, connection):
         """One thread of the application: requests come in, answers go out."""
-        with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the application was stopped
+        with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the API was stopped
             with connection, connection.makefile('rwb') as stream:
                 self._converse(stream)
 
     def _converse(self, stream):
         for line in stream:
             head = json.loads(line)
-            if 'started' in head:
-                self._applications_started.append(head)
-                continue
             request = Request(head, stream.read(head['bytes']))
             self._count(+1)
             self.requests.append(request)

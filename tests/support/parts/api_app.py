@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The application that uWSGI runs: it hands each request to whoever started it (api.py), and answers as that says.
+"""The application that uWSGI runs: it hands each request to the recorder that nginx names (api.py), and answers as that says.
 
 On the socket, per request: a line of JSON, then the body; back comes a line with the status and more headers. Each thread has a connection
 of its own.
@@ -7,18 +7,17 @@ of its own.
 
 import gzip
 import json
-import os
 import socket
 import threading
 
 _local = threading.local()
 
 
-def _recorder():
-    if not hasattr(_local, 'stream'):
+def _recorder(path):
+    if getattr(_local, 'path', None) != path:
         connection = socket.socket(socket.AF_UNIX)
-        connection.connect(os.environ['CELADON_RECORDER'])
-        _local.stream = connection.makefile('rwb')
+        connection.connect(path)
+        _local.stream, _local.path = connection.makefile('rwb'), path
     return _local.stream
 
 
@@ -28,7 +27,7 @@ def application(environ, start_response):
     headers['content-type'] = environ.get('CONTENT_TYPE', '')
     request = {'method': environ['REQUEST_METHOD'], 'path': environ['REQUEST_URI'], 'headers': headers, 'bytes': len(body)}
 
-    stream = _recorder()
+    stream = _recorder(environ['CELADON_RECORDER'])
     stream.write(json.dumps(request).encode() + b'\n' + body)
     stream.flush()
     status, more = json.loads(stream.readline())
@@ -39,7 +38,3 @@ def application(environ, start_response):
     headers = {'Content-Type': 'application/json', 'Content-Length': str(len(answer)), 'Location': '/elsewhere', **more}
     start_response(f'{status} As Told', list(headers.items()))
     return [answer]
-
-
-_recorder().write(b'{"started": true}\n')
-_recorder().flush()
