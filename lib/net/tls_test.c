@@ -12,6 +12,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -45,6 +46,7 @@ static void make_certificates(void)
                 "openssl ec -in server.key -aes128 -passout pass:secret -out locked.key\n";
 
         fill_folder(script);
+        setenv("SSL_CERT_FILE", "/dev/null", 1); /* the system's authorities are slow to read */
 }
 
 /* "name" as a file of the folder; several may be in use at once. */

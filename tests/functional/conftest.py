@@ -3,12 +3,16 @@
 
 import os
 import random
+import sys
 
 import pytest
 
 from parts import Api, Bridge, Client, FileBus, MemoryBus, RabbitMQ, entry_config, program, releases, start_services
 
 SEED = int(os.environ.setdefault('CELADON_SEED', str(random.SystemRandom().randrange(2**32))))  # also of workers
+
+if sys.version_info < (3, 12):  # or else eventlet imports all of setuptools, which is a fifth of the start of a service
+    os.environ['SETUPTOOLS_USE_DISTUTILS'] = 'stdlib'
 
 
 def pytest_report_header(config):
@@ -55,6 +59,7 @@ def broker():
 
 @pytest.hookimpl(tryfirst=True)  # before -m looks at the marks
 def pytest_collection_modifyitems(items):
+    items.sort(key=lambda item: not item.path.name.startswith(('test_python', 'test_rpc')))  # at the end, these long files would run alone
     for item in items:
         if 'newest_broker' in item.fixturenames:
             item.add_marker('newest')

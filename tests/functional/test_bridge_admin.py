@@ -68,7 +68,7 @@ def test_a_bridge_that_waits_for_its_broker_is_alive_and_not_ready(api, start_br
 
 
 def test_a_bridge_is_ready_while_it_is_connected_and_consumes(restartable_broker, api, start_bridge):
-    """The broker dies, and it is told; it comes back, and so does the bridge."""
+    """The broker goes away, and it is told; it comes back, and so does the bridge."""
     bus = restartable_broker.vhost()
     bridge = start_bridge(watched(bus, api, durable=True)).ready()
     admin = Admin(bridge)
@@ -76,7 +76,7 @@ def test_a_bridge_is_ready_while_it_is_connected_and_consumes(restartable_broker
     answer = admin.ask('/readyz')
     assert (answer.status, answer.json()) == (200, {'ready': True, 'reasons': [], 'notes': []})
 
-    restartable_broker.kill()
+    restartable_broker.stop()
     reasons = admin.wait_for('/readyz', lambda answer: answer.status == 503).json()['reasons']
     assert 'route instances does not consume' in reasons or 'not connected to RabbitMQ' in reasons
     assert admin.ask('/livez').status == 200

@@ -180,7 +180,7 @@ def test_what_the_broker_refuses_of_one_client_has_no_message_of_others_sent_aga
     """RabbitMQ closes the channel over each of these, and confirms no message that is under way there."""
     bus.bind_queue('eu', 'shop', ['order.eu'])
     user = bus.add_user(['.*'] * 3)
-    broker.ctl('set_topic_permissions', '-p', bus.name, user, 'shop', 'eu$', '.*')
+    bus.set_topic_permissions(user, 'shop', 'eu$', '.*')
     queue = f'amqqueue:get_pid(element(2, rabbit_amqqueue:lookup(rabbit_misc:r(<<"{bus.name}">>, queue, <<"orders">>))))'
     with broker.limit_messages(1000), concurrent.futures.ThreadPoolExecutor(1) as other:
         bridge, client = ask(bus.url(user=user, password=PASSWORD), ORDERS, SHOP)

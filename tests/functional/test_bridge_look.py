@@ -295,7 +295,7 @@ def test_too_few_queues_for_the_bridge_are_seen_with_the_management_api(broker, 
     path = write(tmp_path, bridge_config(bus.url(), route(api.url, match=None, **{'from': {'queue': 'work'}}), park={'ladder': ['1s']}))
     declare(bus, 'work')
     for number, wrong in (3, []), (2, ['the virtual host may have 2 queues and has 1, and the bridge needs 2 more: ']):
-        broker.ctl('set_vhost_limits', '-p', bus.name, f'{{"max-queues": {number}}}')
+        bus.set_limit('max-queues', number)
         for verb in ['check', '--online'], ['doctor']:
             assert [text[:text.index('delete')] for text in look(*verb, path, *management)[1]['wrong']] == wrong
 
@@ -340,7 +340,7 @@ def test_what_requests_need_is_looked_at_and_nothing_is_published(broker, bus, t
 def test_topic_permissions_are_tried_with_the_key_of_the_route(broker, bus, tmp_path):
     exchange(bus, 'shop', 'topic')
     user = bus.add_user(['.*'] * 3)
-    broker.ctl('set_topic_permissions', '-p', bus.name, user, 'shop', '^order[.]', '.*')
+    bus.set_topic_permissions(user, 'shop', '^order[.]', '.*')
 
     def check(key):
         shop = {'name': 'shop', 'from': {'http': '/shop/{region}'}, 'to': {'exchange': 'shop', 'routing_key': key}}
@@ -350,7 +350,7 @@ def test_topic_permissions_are_tried_with_the_key_of_the_route(broker, bus, tmp_
         assert check(key)['wrong'] == []
     binding = route('http://127.0.0.1:1', match=None, **{'from': {'binding': {'exchange': 'shop', 'keys': ['order.new'], 'queue': 'orders'}}})
     bus.bind_queue('orders', durable=True)
-    broker.ctl('set_topic_permissions', '-p', bus.name, user, 'shop', '^order[.]', '^order[.]')
+    bus.set_topic_permissions(user, 'shop', '^order[.]', '^order[.]')
     findings = look('check', '--online', write(tmp_path, bridge_config(bus.url(user, PASSWORD), binding)))[1]
     assert not any('topic' in text for text in findings['wrong'])
     if broker.version == releases.OLDEST:  # the others look at permissions for topics last

@@ -22,7 +22,7 @@ def without_rights(bus):
 
 def limit(kind, number):
     def prepare(bus):
-        bus.broker.ctl('set_vhost_limits', '-p', bus.name, f'{{"{kind}": {number}}}')
+        bus.set_limit(kind, number)
         return bus.url()
 
     return prepare

@@ -125,7 +125,7 @@ def test_casts_wait_for_a_server_that_comes_back_a_little_later(restartable_brok
     try:
         assert caller.call('echo', {'msg': 1}) == Outcome(1)
         server.suspend()
-        restartable_broker.kill()
+        restartable_broker.stop()
         casts = [caller.begin('note', {'text': f'cast {number}'}, do='cast') for number in range(20)]
         known = len(caller.log)
         restartable_broker.start()

@@ -144,7 +144,7 @@ def check_text(_, __, ___):
 @functools.cache
 def broker():
     """The one that all blocks share. It ends with this process."""
-    return RabbitMQ().start()
+    return RabbitMQ(frugal=True).start()
 
 
 def rabbitmqctl():

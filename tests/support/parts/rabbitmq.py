@@ -450,13 +450,24 @@ class Vhost:
         that, and has the PASSWORD."""
         name = f'{self.name}-user'
         patterns = ', '.join(f'<<{json.dumps(pattern)}>>' for pattern in rights or ['.*'] * 3)
-        for step in (f'rabbit_auth_backend_internal:add_user(<<"{name}">>, <<"{PASSWORD}">>, <<"test">>)',
-                     'ok' if rights else f'rabbit_auth_backend_internal:clear_password(<<"{name}">>, <<"test">>)',
-                     f'rabbit_auth_backend_internal:set_permissions(<<"{name}">>, <<"{self.name}">>, {patterns}, <<"test">>)'):
-            answer = self.broker.evaluate(step)
-            if answer != 'ok':
-                raise RuntimeError(f'RabbitMQ: {step} gave {answer}')
+        self._change(f'rabbit_auth_backend_internal:add_user(<<"{name}">>, <<"{PASSWORD}">>, <<"test">>)')
+        if not rights:
+            self._change(f'rabbit_auth_backend_internal:clear_password(<<"{name}">>, <<"test">>)')
+        self._change(f'rabbit_auth_backend_internal:set_permissions(<<"{name}">>, <<"{self.name}">>, {patterns}, <<"test">>)')
         return name
+
+    def set_topic_permissions(self, user, exchange, write, read):
+        words = ', '.join(f'<<{json.dumps(word)}>>' for word in (user, self.name, exchange, write, read, 'test'))
+        self._change(f'rabbit_auth_backend_internal:set_topic_permissions({words})')
+
+    def set_limit(self, kind, number):
+        """Such as max-queues."""
+        self._change(f'rabbit_vhost_limit:set(<<"{self.name}">>, [{{<<"{kind}">>, {number}}}], <<"test">>)')
+
+    def _change(self, expression):
+        answer = self.broker.evaluate(expression)
+        if answer != 'ok':
+            raise RuntimeError(f'RabbitMQ: {expression} gave {answer}')
 
     @contextlib.contextmanager
     def channel(self):
@@ -611,10 +622,7 @@ class Vhost:
         """Settings for all queues whose name has the pattern in it."""
         settings = ', '.join(f'{{<<"{key}">>, {value if isinstance(value, int) else f"""<<"{value}">>"""}}}' for key, value in definition.items())
         pattern = pattern.replace('\\', '\\\\')
-        answer = self.broker.evaluate(f'rabbit_policy:set(<<"{self.name}">>, <<"{name}">>, <<"{pattern}">>, [{settings}], {priority}, '
-                                      '<<"queues">>, <<"test">>)')
-        if answer != 'ok':
-            raise RuntimeError(f'RabbitMQ: the policy {name} gave {answer}')
+        self._change(f'rabbit_policy:set(<<"{self.name}">>, <<"{name}">>, <<"{pattern}">>, [{settings}], {priority}, <<"queues">>, <<"test">>)')
 
     def delete_policy(self, name):
         self.broker.evaluate(f'rabbit_policy:delete(<<"{self.name}">>, <<"{name}">>, <<"test">>)')
