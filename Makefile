@@ -155,9 +155,10 @@ soak-http: test-programs ## is nothing lost of REQUESTS=100000 requests when bro
 	@cd tests/functional; CELADON_REQUESTS=$(REQUESTS) CELADON_KILLS=$(KILLS) /usr/bin/python3 -m pytest -q test_bridge_entry_loss.py \
 		test_bridge_entry_load.py test_bridge_http.py
 
-soak-memory: test-programs ## is nothing lost whichever allocation fails, and in RELOADS=200 reloads? With the sanitizer, if make test has built that
+soak-memory: test-programs ## is nothing lost whichever allocation fails, and in RELOADS=200 reloads? With the sanitizer, after a make test
 	@CELADON_ALLOCATIONS=all /usr/bin/python3 -m pytest -q tests/functional/test_bridge_no_memory.py
-	@[ ! -x build-asan/celadon ] || export CELADON_BUILD=$(CURDIR)/build-asan; \
+	@[ ! -d build-asan ] || ninja -C build-asan --quiet celadon
+	@[ ! -d build-asan ] || export CELADON_BUILD=$(CURDIR)/build-asan; \
 	CELADON_RELOADS=$(RELOADS) /usr/bin/python3 -m pytest -q tests/functional/test_bridge_reload_random.py
 
 soak-python: test-programs ## services on our driver for Python, under load and busy for minutes: a quarter of an hour

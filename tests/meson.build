@@ -26,7 +26,7 @@ endforeach
 
 foreach program, files : test_files
         runner = executable('unit_' + program, files, link_with: test_support, link_args: quick_linker,
-                            override_options: get_option('b_sanitize') == 'none' ? 'optimization=1' : [], # without much optimization, tests take a third less time to compile
+                            override_options: get_option('b_sanitize') == 'none' ? 'optimization=1' : 'optimization=0', # without much optimization, tests take a third less time to compile
                             include_directories: [internal, include_directories('support')], dependencies: [celadon, cmocka, test_deps[program]])
         foreach file : files
                 name = fs.stem(file)
@@ -70,7 +70,7 @@ simulate = executable('simulate', 'world/bridges.c', 'world/faults.c', 'world/le
                       link_args: [quick_linker, '-Wl,--wrap=cel_offload,--wrap=cel_signal_wait,--wrap=cel_tcp_listen,--wrap=getaddrinfo,--wrap=getpid,--wrap=gethostname'])
 # `make test-all` has two builds, and so a minute of new seeds.
 test('seeds_that_failed', simulate, args: ['--file', files('world/seeds.txt')], suite: ['bridge', 'not-for-valgrind'], timeout: 300)
-test('new_seeds', simulate, args: ['--seconds', '30'], suite: ['bridge', 'not-for-valgrind'], timeout: 300)
+test('new_seeds', simulate, args: ['--seconds', '30'], suite: ['bridge', 'not-for-valgrind'], timeout: 300, priority: 1) # the longest first
 
 # What every bus has to do, through the public API; tests/functional has it do so for a broker. The bus in a file needs pidfd_open().
 conformance = executable('conformance', 'conformance/notifications.c', 'conformance/queues.c', 'conformance/routing.c', 'conformance/rpc.c', 'conformance/suite.c',
