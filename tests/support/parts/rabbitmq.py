@@ -250,9 +250,7 @@ class RabbitMQ:
         options = f'{{certfile, "{certificate}"}}, {{keyfile, "{key}"}}'
         if asks_clients:
             options += f', {{cacertfile, "{self.certificates.ca}"}}, {{verify, verify_peer}}, {{fail_if_no_peer_cert, true}}'
-        answer = self.evaluate(f'rabbit_networking:start_ssl_listener({{"127.0.0.1", {port}, auto}}, [{options}], 1)')
-        if answer != 'ok':
-            raise RuntimeError(f'RabbitMQ refuses the TLS port: {answer}')
+        self.change(f'rabbit_networking:start_ssl_listener({{"127.0.0.1", {port}, auto}}, [{options}], 1)')
         return port
 
     def start_management(self):
@@ -279,8 +277,14 @@ class RabbitMQ:
         with self._shell_lock:
             return self._node.evaluate(expression, seconds or PATIENCE_S)
 
+    def change(self, expression):
+        """The same for one that has to give `ok`."""
+        answer = self.evaluate(expression)
+        if answer != 'ok':
+            raise RuntimeError(f'RabbitMQ: {expression} gave {answer}')
+
     def evaluate_json(self, expression):
-        """The same for a value that JSON can carry (Erlang's binaries are strings); returns it as a Python value."""
+        """As evaluate(), for a value that JSON can carry (Erlang's binaries are strings); returns it as a Python value."""
         text = self.evaluate(f'base64:encode(iolist_to_binary(rabbit_json:encode({expression})))')
         if not text.startswith('<<"'):
             raise RuntimeError(f'RabbitMQ: {expression} gave {text}')
@@ -450,24 +454,19 @@ class Vhost:
         that, and has the PASSWORD."""
         name = f'{self.name}-user'
         patterns = ', '.join(f'<<{json.dumps(pattern)}>>' for pattern in rights or ['.*'] * 3)
-        self._change(f'rabbit_auth_backend_internal:add_user(<<"{name}">>, <<"{PASSWORD}">>, <<"test">>)')
+        self.broker.change(f'rabbit_auth_backend_internal:add_user(<<"{name}">>, <<"{PASSWORD}">>, <<"test">>)')
         if not rights:
-            self._change(f'rabbit_auth_backend_internal:clear_password(<<"{name}">>, <<"test">>)')
-        self._change(f'rabbit_auth_backend_internal:set_permissions(<<"{name}">>, <<"{self.name}">>, {patterns}, <<"test">>)')
+            self.broker.change(f'rabbit_auth_backend_internal:clear_password(<<"{name}">>, <<"test">>)')
+        self.broker.change(f'rabbit_auth_backend_internal:set_permissions(<<"{name}">>, <<"{self.name}">>, {patterns}, <<"test">>)')
         return name
 
     def set_topic_permissions(self, user, exchange, write, read):
         words = ', '.join(f'<<{json.dumps(word)}>>' for word in (user, self.name, exchange, write, read, 'test'))
-        self._change(f'rabbit_auth_backend_internal:set_topic_permissions({words})')
+        self.broker.change(f'rabbit_auth_backend_internal:set_topic_permissions({words})')
 
     def set_limit(self, kind, number):
         """Such as max-queues."""
-        self._change(f'rabbit_vhost_limit:set(<<"{self.name}">>, [{{<<"{kind}">>, {number}}}], <<"test">>)')
-
-    def _change(self, expression):
-        answer = self.broker.evaluate(expression)
-        if answer != 'ok':
-            raise RuntimeError(f'RabbitMQ: {expression} gave {answer}')
+        self.broker.change(f'rabbit_vhost_limit:set(<<"{self.name}">>, [{{<<"{kind}">>, {number}}}], <<"test">>)')
 
     @contextlib.contextmanager
     def channel(self):
@@ -622,7 +621,7 @@ class Vhost:
         """Settings for all queues whose name has the pattern in it."""
         settings = ', '.join(f'{{<<"{key}">>, {value if isinstance(value, int) else f"""<<"{value}">>"""}}}' for key, value in definition.items())
         pattern = pattern.replace('\\', '\\\\')
-        self._change(f'rabbit_policy:set(<<"{self.name}">>, <<"{name}">>, <<"{pattern}">>, [{settings}], {priority}, <<"queues">>, <<"test">>)')
+        self.broker.change(f'rabbit_policy:set(<<"{self.name}">>, <<"{name}">>, <<"{pattern}">>, [{settings}], {priority}, <<"queues">>, <<"test">>)')
 
     def delete_policy(self, name):
         self.broker.evaluate(f'rabbit_policy:delete(<<"{self.name}">>, <<"{name}">>, <<"test">>)')
