@@ -115,7 +115,8 @@ struct bridge_inlet {
         /* Owned; opens the inlet later, see opening.h. NULL unless it runs. */
         cel_task *opener;
 
-        /* Owned; NULL in tests. An event that waits for the source's `go` holds it, so that no later one overtakes. */
+        /* Owned; NULL in tests. An event that waits for the source's `go` holds it, so that no later one overtakes. With an order, the
+         * inlet is opened behind it, so that no event goes before `outlasts` is known. */
         cel_mutex *door;
 
         /* Without an order NONE, because nobody has asked. */
