@@ -99,7 +99,7 @@ def bus(broker):
 
 
 _numbers = itertools.count(1)
-_emptied = set()  # queues in which nothing may be left
+_emptied = collections.defaultdict(set)  # by bus, since other files play the cases too: queues in which nothing may be left
 
 
 def given(calls, number):
@@ -182,7 +182,7 @@ def test_notify(bus, notifies, listens, case):
         if 'batches' in case:
             assert [len(events) for _, events in calls if LAST not in events] == case['batches']
     if 'pool' not in case:
-        _emptied.update(f'{topic}.{priority}' for topic in play.topics for priority in play.priorities)
+        _emptied[bus].update(f'{topic}.{priority}' for topic in play.topics for priority in play.priorities)
 
 
 def test_two_listeners_of_a_queue_share_what_comes(bus):
@@ -225,4 +225,4 @@ def wait_for_last(listener, endpoint, count):
 def test_everything_was_settled(bus):
     """Of the cases before: what no endpoint wanted, too."""
     queues = bus.queues()
-    assert {name: queues[name].ready for name in _emptied if queues[name].ready or queues[name].unacked} == {}
+    assert {name: queues[name].ready for name in _emptied[bus] if queues[name].ready or queues[name].unacked} == {}
