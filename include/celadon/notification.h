@@ -190,7 +190,7 @@ CEL_API int cel_notification_listener_open(cel_ctx *ctx, cel_transport *transpor
 /* Stop intake, give back what no handler has begun, and wait for the handlers that run. When the ctx's
  * deadline passes or it is cancelled, they are cancelled and their messages given back unless they return
  * CEL_HANDLED. Then free the listener.
- * Waits:  for the handlers.
+ * Waits:  for the handlers; with `in_order` also until the bus has taken back the rest.
  * Errors: CEL_ETIMEDOUT, CEL_ECANCELED when handlers had to be cancelled; CEL_ENOSUPPORT (the ctx of another loop, or of a
  *         thread): the listener is as it was. */
 CEL_API int cel_notification_listener_close(cel_ctx *ctx, cel_notification_listener *listener);

@@ -239,3 +239,17 @@ void cel__amqp_channel_close(cel__amqp_channel *channel)
         else
                 channel_retire_closing(channel);
 }
+
+void cel__amqp_channel_close_and_wait(cel_ctx *ctx, cel__amqp_channel *channel)
+{
+        cel__wait wait;
+
+        cel__amqp_channel_close(channel);
+        if (!channel->closing || !conn_is_open(channel->amqp->state))
+                return;
+        cel__wait_begin(&wait, ctx, "a channel's close");
+        channel->closer = &wait;
+        cel__wait_block(&wait);
+        if (channel->closer == &wait)
+                channel->closer = NULL;
+}

@@ -168,6 +168,7 @@ struct cel__amqp_channel {
         cel__list restless; /* in amqp->restless, until all that is wanted has been done */
         bool reads_stream;
         bool closing;                      /* nobody wants it any more */
+        cel__wait *closer;                 /* borrowed; who waits until it is closed; NULL: nobody */
         bool free;                         /* closed: its number can have another channel */
         bool doubted;                      /* see cel__amqp_doubt() */
         bool unanswered;                   /* it is asked without waiting for answers: see upkeep.c */

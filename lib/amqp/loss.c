@@ -35,6 +35,8 @@ void channel_retire_closing(cel__amqp_channel *channel)
         channel->closing = false;
         channel->free = true;
         channel->amqp->free_n++;
+        if (channel->closer)
+                cel__wait_finish(CEL_TAKE(channel->closer), 0);
 }
 
 void conn_lost(cel__amqp *amqp, int code, const char *format, ...)

@@ -143,6 +143,17 @@ static void on_lease(void *arg, cel__bus_lease *lease)
         s->on_delivery(s->arg, &delivery);
 }
 
+/* The bus does all in the order in which it is asked, so any answer comes behind the leaves. */
+static void bus_give_back(cel_ctx *ctx, void *arg)
+{
+        subscription *s = arg;
+        cel_queue_state none;
+
+        while (s->consumers_n > 0)
+                cel__bus_leave(s->consumers[--s->consumers_n]);
+        cel__bus_inspect(ctx, s->bus->bus, "", &none);
+}
+
 static void bus_unsubscribe(void *arg)
 {
         subscription *s = arg;
@@ -260,6 +271,7 @@ const cel__driver cel__bus_driver = {
         .subscribe = bus_subscribe,
         .stop = bus_stop,
         .delete_queue = bus_delete_queue,
+        .give_back = bus_give_back,
         .unsubscribe = bus_unsubscribe,
         .is_stale = bus_is_stale,
         .drop_message = bus_drop_message,

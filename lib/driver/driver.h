@@ -162,6 +162,10 @@ struct cel__driver {
         /* Delete one of the subscription's queues, which is this process's own. Never waits. */
         void (*delete_queue)(void *subscription, const char *queue);
 
+        /* Have all that is unsettled go back to its place; only unsubscribe may follow. Waits: until the bus has agreed, or is lost. NULL:
+         * unsubscribe does that at once. */
+        void (*give_back)(cel_ctx *ctx, void *subscription);
+
         /* Forget the subscription: whatever is unsettled goes back, and is still to be settled. Never waits. */
         void (*unsubscribe)(void *subscription);
 

@@ -366,6 +366,18 @@ static void on_delivery(void *arg, cel__amqp_delivery *d)
         s->on_delivery(s->arg, &delivery);
 }
 
+static void rabbit_give_back(cel_ctx *ctx, void *arg)
+{
+        subscription *s = arg;
+
+        while (s->channels_n > 0) {
+                unsigned last = --s->channels_n;
+
+                cel__amqp_channel_close_and_wait(ctx, s->channels[last].channel);
+                cel__amqp_unref(s->channels[last].amqp);
+        }
+}
+
 static void rabbit_unsubscribe(void *arg)
 {
         subscription *s = arg;
@@ -676,6 +688,7 @@ const cel__driver cel__rabbit_driver = {
         .doubt = rabbit_doubt,
         .stop = rabbit_stop,
         .delete_queue = rabbit_delete_queue,
+        .give_back = rabbit_give_back,
         .unsubscribe = rabbit_unsubscribe,
         .is_stale = rabbit_is_stale,
         .drop_message = rabbit_drop_message,

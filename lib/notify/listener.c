@@ -290,6 +290,9 @@ int cel_notification_listener_close(cel_ctx *ctx, cel_notification_listener *lis
             cel_transport_inspect_queue(ctx, listener->transport, listener->temporary_pool, &state) >= 0 &&
             state.consumers == 0)
                 listener->driver->delete_queue(listener->subscription, listener->temporary_pool);
+        /* Who consumes next may have another connection, and would get later messages first. */
+        if (listener->intake.in_order && listener->driver->give_back)
+                listener->driver->give_back(ctx, listener->subscription);
         listener->driver->unsubscribe(listener->subscription);
         jobs_leave(listener);
         listener_free(listener);

@@ -108,3 +108,25 @@ CASE(a_notification_that_is_given_back_comes_again)
         notify(s, name, "error", "volume.delete");
         expect_seen(s, &l, "ERROR volume.delete again, ");
 }
+
+/* Without a wait for the bus it is a race, which is why there are several rounds. */
+CASE(a_listener_with_an_order_has_given_all_back_when_it_is_closed)
+{
+        const cel_queue queue = {.name = declare_queue(s, (cel_queue){0}), .passive = true};
+        const cel_notification_listener_options options = {
+                .queues = &queue, .queues_n = 1, .in_order = true, .on_notification = on_notification};
+        cel_notification_listener *listener;
+        suite next = *s;
+
+        EXPECT_CODE(cel_transport_open(s->ctx, s->url, &next.bus), 0);
+        for (unsigned round = 0; round < 10; round++) {
+                EXPECT_CODE(cel_notification_listener_open(s->ctx, s->bus, &options, &listener), 0);
+                cel_notification_listener_pause(listener);
+                send_to(s, queue.name, "in hand");
+                await_messages(s, queue.name, 0);
+                EXPECT_CODE(cel_notification_listener_close(s->ctx, listener), 0);
+                EXPECT(look_at(&next, queue.name).messages == 1);
+                EXPECT_TEXTS(queue.name, "in hand");
+        }
+        cel_transport_close(s->ctx, next.bus);
+}
