@@ -161,8 +161,9 @@ int cel__table_from_headers(const cel_headers *headers, amqp_pool_t *pool, amqp_
                         return CEL_ENOMEM;
                 cel__put_u32(encoded.bytes, (uint32_t)n);
                 memcpy((uint8_t *)encoded.bytes + 4, bytes, n);
-                if (amqp_decode_table(encoded, pool, &table, &at) != AMQP_STATUS_OK)
-                        return CEL_EINVAL;
+                int status = amqp_decode_table(encoded, pool, &table, &at);
+                if (status != AMQP_STATUS_OK)
+                        return status == AMQP_STATUS_NO_MEMORY ? CEL_ENOMEM : CEL_EINVAL;
         }
         *ret_table = table;
         return 0;

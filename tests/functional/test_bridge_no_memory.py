@@ -15,6 +15,7 @@ import pytest
 
 from parts import Ledger, bridge_config, program, route, run_program
 from parts.ledger import DEAD, DELIVERED, Notifications
+from parts.proxy import AmqpProxy, hold
 
 ALLOCATIONS = os.environ.get('CELADON_ALLOCATIONS', '20')
 MANY = 1 << 40
@@ -97,6 +98,28 @@ def test_whichever_allocation_fails_no_event_is_lost(bus, api, start_bridge, mem
     memory.let_fail(0)
     assert bridge.drain() == 0
     events.ledger.balance(api.requests.items())
+
+
+def test_a_start_that_has_no_memory_behind_its_first_event_says_so_or_goes_on(bus, api, start_bridge, memory):
+    """A route with an order asks about its queue, which the broker answers by closing a channel, while that event waits for the start."""
+    bus.bind_queue('orders', durable=True)
+    bus.publish(b'first', exchange='', key='orders')
+    api.hold()
+    ends = []
+    with AmqpProxy(bus.broker.port) as proxy:
+        config = bridge_config(bus.url(port=proxy.port), route(api.url, **{'from': {'queue': 'orders'}, 'match': None, 'order': 'queue'}))
+        for number in range(1, 16):  # those of its next question
+            memory.let_fail(0)
+            consumes = proxy.at('broker', 'basic.consume-ok', hold)
+            with start_bridge(config, services=False, environment=memory.environment) as bridge:
+                consumes.happened.wait_for(1)
+                answer = proxy.at('broker', 'channel.close', hold)
+                consumes.release()
+                answer.happened.wait_for(1)
+                memory.let_fail(number)
+                answer.release()
+                ends.append(bridge.log.first(lambda line: line.id in ('BRIDGE-READY', 'BRIDGE-FAILED'), what='the end of its start'))
+    assert {end.text.split(': ')[-1] for end in ends if end.id == 'BRIDGE-FAILED'} == {'out of memory'}
 
 
 BODY = b'{"id": "evt-1", "type": "paid", "name": "Zo\xc3\xab"}'
