@@ -83,7 +83,7 @@ typedef struct cel__amqp_channel_options {
         bool durable_optional; /* what exists and is not durable is declared so, with a warning, as oslo.messaging does */
         /* Called on the loop, outside any task: must not wait. */
         void (*on_delivery)(void *arg, cel__amqp_delivery *delivery);
-        void *arg; /* borrowed */
+        void *arg; /* borrowed, until the channel or its connection is closed */
 } cel__amqp_channel_options;
 
 /* Open a connection on the ctx's loop. Connecting goes on in the background.

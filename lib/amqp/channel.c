@@ -234,6 +234,8 @@ void cel__amqp_channel_close(cel__amqp_channel *channel)
         channel->closing = true;
         pthread_mutex_unlock(&channel->amqp->mutex);
         channel->options.on_delivery = NULL;
+        channel->options.on_declared = NULL;
+        channel->options.on_lost = NULL;
         if (channel->amqp->stream)
                 channel_attention(channel);
         else

@@ -284,7 +284,7 @@ static void chore_done(const cel__amqp_channel *channel, chore *c)
         c->traits &= ~SPARED;
         if (chore_has(c, EXCHANGE_AWAITED)) {
                 c->traits |= QUEUE_FOUND;
-                if (channel->options.on_declared)
+                if (channel->options.on_declared && !channel->amqp->closing)
                         channel->options.on_declared(channel->options.arg, c->queue, survived);
         }
         if (c->wanted)

@@ -130,6 +130,42 @@ static void grant(world *w, amqp_method_number_t wanted)
         fixture_settle(&w->connection.f);
 }
 
+static void count_declared(void *arg, const char *queue, bool survived)
+{
+        (void)queue;
+        (void)survived;
+        ++*(unsigned *)arg;
+}
+
+static int declare_unbound(cel_ctx *ctx, void *arg)
+{
+        return cel__amqp_declare(ctx, &((world *)arg)->channel,
+                                 &(cel_queue){.name = "q", .exchange_awaited = true});
+}
+
+TEST(who_has_closed_a_channel_or_its_connection_is_not_told_of_a_late_answer)
+{
+        enum { NOTHING, CHANNEL, CONNECTION };
+
+        for (int closed = NOTHING; closed <= CONNECTION; closed++) {
+                unsigned told = 0;
+                world w;
+
+                world_init(&w);
+                w.channel.options = (cel__amqp_channel_options){.on_declared = count_declared, .arg = &told};
+                fixture_act(&w.connection.f, FIXTURE_TASK, "owner", declare_unbound, &w);
+                fixture_act(&w.connection.f, FIXTURE_TASK, "supervisor", supervise, &w.connection.amqp);
+                w.connection.amqp.closing = closed == CONNECTION;
+                if (closed == CHANNEL)
+                        cel__amqp_channel_close(&w.channel);
+                grant(&w, AMQP_QUEUE_DECLARE_METHOD);
+                if (closed == CHANNEL)
+                        grant(&w, AMQP_CHANNEL_CLOSE_METHOD);
+                CHECK_INT(told, closed == NOTHING);
+                world_fini(&w);
+        }
+}
+
 TEST(a_consumer_that_the_broker_ended_is_begun_anew_on_a_fresh_channel)
 {
         amqp_basic_cancel_t cancel = {.consumer_tag = amqp_cstring_bytes("1")};
