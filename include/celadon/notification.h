@@ -114,8 +114,8 @@ typedef struct cel_notification_listener_options {
         const cel_queue *queues;
         unsigned queues_n;  /* at most 1,024 */
         bool allow_requeue; /* oslo.messaging's allow_requeue */
-        /* When the listener is closed, what goes back does so all at once and to its place, as when a connection is lost: it
-         * consumes until then. Else quorum queues may put what is given back behind all others. */
+        /* Nothing is given back for having waited. When the listener is closed, what goes back does so all at once and to its place,
+         * as when a connection is lost: it consumes until then. Else quorum queues may put what is given back behind all others. */
         bool in_order;
         /* Declare the queues with x-single-active-consumer: of several listeners to one, only one gets messages, and when it
          * is gone the next one. Queues that exist must have been declared so. */

@@ -61,12 +61,17 @@ static cel_time waits_until(const cel__arrival *arrival)
         return cel_time_add_ms(arrival->came, CEL__INTAKE_MS_MAX);
 }
 
-/* Be done with what has waited too long at `now`. */
+/* Be done with what has waited too long at `now`. With an order it waits anew, since it would come again behind the others. */
 static void give_back_overdue(cel__intake *intake, cel_time now)
 {
-        for (cel__arrival *first; (first = cel__intake_first(intake)) && waits_until(first).ns <= now.ns;)
-                if (!intake->paused || !intake->user->begin_overdue(first))
+        for (cel__arrival *first; (first = cel__intake_first(intake)) && waits_until(first).ns <= now.ns;) {
+                if (intake->paused && intake->user->begin_overdue(first))
+                        continue;
+                if (intake->in_order && now.ns != CEL_TIME_NEVER.ns)
+                        first->came = now;
+                else
                         intake->user->give_back(first);
+        }
 }
 
 void cel__intake_watch(cel__intake *intake)

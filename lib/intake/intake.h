@@ -81,7 +81,8 @@ struct cel__intake {
         cel_time came;      /* when the last message did, or the subscription began */
         /* Only messages that have waited too long are begun. */
         bool paused;
-        /* A message that does not come again takes along those behind it whose bodies were dropped as well. */
+        /* No message is given back for having waited. One that does not come again takes along those behind it whose bodies were dropped
+         * as well. */
         bool in_order;
 
         /* Room: for the bodies of this intake, and for what it holds together with others. */

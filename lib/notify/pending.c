@@ -179,6 +179,8 @@ static fate begin_job(cel_notification_listener *listener, job *j)
 
         if (listener->driver->is_stale(&j->arrival.delivery)) /* the bus delivers it again */
                 return settle_unbegun(j, CEL_SETTLE_REQUEUE);
+        if (intake->in_order && cel__timer_is_set(&intake->returning)) /* an earlier one is on its way back */
+                return JOB_LATER;
         if (!j->arrival.delivery.message) {
                 /* Dropped bodies are fetched one at a time. If all went back that there is room for now, most would be dropped again,
                  * and RabbitMQ drops what was given back too often. */

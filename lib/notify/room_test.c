@@ -54,6 +54,51 @@ TEST(what_goes_back_for_want_of_room_keeps_its_room_and_its_place)
         }
 }
 
+/* A message with this id has room beside one with an empty id, and beside no other. */
+static const char large[] = "large";
+
+static void world_init_ordered(world *w)
+{
+        static const char text[] = "{\"event_type\": \"x\", \"_unique_id\": \"\"}";
+
+        world_init_as(w, &(cel_notification_listener_options){.concurrency = 4,
+                                                              .bytes_max = 2 * strlen(text) + strlen(large),
+                                                              .allow_requeue = true,
+                                                              .in_order = true});
+}
+
+TEST(with_an_order_what_has_no_room_keeps_its_place_however_long_it_waits)
+{
+        world w;
+
+        world_init_ordered(&w);
+        deliver(&w, "one", false);
+        deliver(&w, large, false);
+        deliver(&w, "six", false);
+        fixture_advance_ms(&w.f, 20 * 60 * 1000);
+        CHECK_STR(w.settled, "---");
+        CHECK_INT(w.handled, 1);
+        open_gate(&w);
+        CHECK_STR(w.settled, "aq-");
+        world_fini(&w);
+}
+
+TEST(with_an_order_nothing_overtakes_what_is_on_its_way_back)
+{
+        world w;
+
+        world_init_ordered(&w);
+        deliver(&w, "one", false);
+        deliver(&w, large, false);
+        open_gate(&w);
+        CHECK_STR(w.settled, "aq");
+        deliver(&w, "", false);
+        CHECK_INT(w.handled, 1);
+        deliver(&w, large, true);
+        CHECK_STR(w.settled_order, "0132");
+        world_fini(&w);
+}
+
 TEST(there_is_room_for_one_message_however_large)
 {
         world w;
