@@ -65,9 +65,9 @@ int64_t bridge_park_restore(const cel_message *message, int64_t now_ms, int64_t 
         if (cel_headers_get_int(message->headers, BRIDGE_LEFT_MS, &left_ms) < 0 || left_ms < 0)
                 return wait_ms;
         int64_t parked_ms = read_number(message, BRIDGE_PARKED_MS, 0, INT64_MAX);
-        if (parked_ms > 0 &&
+        if (parked_ms > 0 && left_ms < wait_ms &&
             bridge_came_early(message, parked_ms, not_before_ms - left_ms, &attempts->cut_short))
-                return wait_ms;
+                left_ms = not_before_ms - parked_ms; /* all of its wait */
         return left_ms < wait_ms ? left_ms : wait_ms;
 }
 

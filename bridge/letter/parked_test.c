@@ -114,6 +114,12 @@ TEST(an_event_that_was_sent_back_early_waits_for_the_rest_of_its_time)
         CHECK_INT(cel_headers_set_int(headers, BRIDGE_PARKED_MS, NOW_MS - 1000), 0);
         CHECK_INT(bridge_park_restore(&message, NOW_MS, 60000, &attempts), 50000);
         CHECK(attempts.cut_short);
+        CHECK_INT(bridge_park_restore(&message, NOW_MS - 3600000, 60000, &attempts), 51000); /* set back */
+
+        /* By this clock its time is over: the broker's is behind. */
+        attempts.cut_short = false;
+        CHECK_INT(bridge_park_restore(&message, NOW_MS + 50000, 60000, &attempts), 0);
+        CHECK(!attempts.cut_short);
         json_decref(deaths);
 }
 
