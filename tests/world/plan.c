@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-enum { KEYS = 7, LARGE_BYTES_MAX = 400 * 1000 };
+enum { KEYS = 7, LARGE_BYTES_MAX = 400 * 1000, LARGE_IN_A_ROW = 40 };
 
 unsigned draw_below(uint64_t *dice, unsigned n)
 {
@@ -102,6 +102,10 @@ void plan_draw(uint64_t seed)
         p->is_alone = p->is_ordered && p->bridges_n == 1 && !p->is_short && !p->is_cold &&
                       draw_below(dice, 2);
         p->is_gentle |= p->is_alone;
+        if (p->large_percent && draw_below(dice, 2)) /* so many in a row that mem_max leaves no room */
+                for (unsigned n = 1 + draw_below(dice, p->events_n), last = n + LARGE_IN_A_ROW;
+                     n < last && n <= p->events_n; n++)
+                        sim.events[n].padding_bytes = draw_below(dice, LARGE_BYTES_MAX);
         tell("plan",
              "%s%s%s%s; events: %u, routes: %u, bridges: %u, concurrency: %u, heartbeat: %u s, hold_max: %u s",
              sources[p->source].name, p->is_quorum ? ", quorum" : "", p->is_ordered ? ", with an order" : "",
