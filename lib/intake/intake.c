@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "intake/intake.h"
+#include "base/hash.h"
 #include "rt/runtime.h"
 #include "wire/body.h"
 
@@ -135,8 +136,15 @@ void cel__arrival_hold(cel__arrival *arrival, cel__memory_use use, size_t bytes)
         arrival->bytes = bytes;
 }
 
+/* Only an order needs to tell messages of one size apart. */
+static uint64_t digest_of(const cel__intake *intake, const cel_message *message)
+{
+        return intake->in_order ? cel__hash_bytes(message->body, message->body_bytes, 0) : 0;
+}
+
 void cel__arrival_drop_body(cel__arrival *arrival)
 {
+        arrival->digest = digest_of(arrival->intake, arrival->delivery.message);
         arrival->intake->driver->drop_message(&arrival->delivery);
         cel__memory_note_full(arrival->intake->memory, cel_clock_now(arrival->intake->clock));
 }
@@ -147,24 +155,37 @@ static void free_kept_room(cel__intake *intake)
         cel__arrival_hold(&intake->kept, intake->kept.use, 0);
 }
 
-bool cel__intake_fetch_again(cel__intake *intake, cel__arrival *arrival, size_t bytes, cel__memory_use *use)
+static bool await_return(cel__intake *intake)
 {
         cel_time until = cel_time_add_ms(cel_clock_now(intake->clock), RETURNING_MS_MAX);
 
+        return cel__timer_set(&intake->loop->timers, &intake->returning, until) >= 0;
+}
+
+bool cel__intake_fetch_again(cel__intake *intake, cel__arrival *arrival, size_t bytes, cel__memory_use *use)
+{
         if (!cel__intake_has_room(intake, bytes, use))
                 return false;
-        if (intake->user->give_back(arrival) &&
-            cel__timer_set(&intake->loop->timers, &intake->returning, until) >= 0)
+        intake->kept.digest = arrival->digest;
+        intake->kept.delivery.ticket = arrival->delivery.ticket;
+        if (intake->user->give_back(arrival) && await_return(intake))
                 cel__arrival_hold(&intake->kept, use ? *use : CEL__MEMORY_WAITING, bytes);
         return true;
 }
 
-bool cel__intake_has_come_again(cel__intake *intake, const cel_message *message, size_t bytes)
+bool cel__intake_has_come_again(cel__intake *intake, const cel__delivery *delivery, size_t bytes)
 {
-        if (!message->redelivered || !cel__timer_is_set(&intake->returning) || bytes != intake->kept.bytes)
+        const cel__ticket *now = &delivery->ticket, *before = &intake->kept.delivery.ticket;
+
+        if (!cel__timer_is_set(&intake->returning))
                 return false;
-        free_kept_room(intake);
-        return true;
+        /* On a channel that was opened anew, all comes again in its order. */
+        bool is_anew = now->channel == before->channel && now->incarnation != before->incarnation;
+        bool is_it = !is_anew && delivery->message->redelivered && bytes == intake->kept.bytes &&
+                     digest_of(intake, delivery->message) == intake->kept.digest;
+        if (is_anew || is_it)
+                free_kept_room(intake);
+        return is_it;
 }
 
 /* The message went to somebody else, or takes long. */
@@ -172,6 +193,8 @@ static void on_not_returned(cel__timer *timer)
 {
         cel__intake *intake = cel__container(timer, cel__intake, returning);
 
+        if (intake->in_order && intake->user->may_return(intake) && await_return(intake))
+                return;
         free_kept_room(intake);
         for (cel__arrival *first;
              intake->in_order && (first = cel__intake_first(intake)) && !first->delivery.message;)

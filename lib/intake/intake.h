@@ -5,6 +5,7 @@
  *
  * Design notes. A message waits unsettled, so the prefetch bounds how many do. A message for whose body there is no room waits without
  * the body. As soon as there is room, that message is given back, and the room is kept for a second: the bus delivers the message again.
+ * With an order it is kept until the message is back, or is known to have gone elsewhere.
  * A message that has waited for CEL__INTAKE_MS_MAX is given back as well: brokers lose patience with whoever keeps a message for long (RabbitMQ closes the
  * channel, after 30 minutes), and another program may be idle.
  *
@@ -40,6 +41,7 @@ typedef struct cel__arrival {
         /* The bytes that the message holds of the intake's room, and for which use. */
         size_t bytes;
         cel__memory_use use;
+        uint64_t digest; /* with an order: of a body that is dropped */
 
         /* What is decoded of it. */
         cel__buf plain;   /* the decompressed body, if it came compressed */
@@ -66,6 +68,9 @@ typedef struct cel__intake_user {
 
         /* Settle and free one that waits, so that the bus delivers it again. Returns false if it need not come again. */
         bool (*give_back)(cel__arrival *arrival);
+
+        /* With an order: may the message that room is kept for still be on its way? Asked once a second. */
+        bool (*may_return)(cel__intake *intake);
 } cel__intake_user;
 
 struct cel__intake {
@@ -90,7 +95,7 @@ struct cel__intake {
         cel_memory_limit *memory; /* borrowed; NULL: there are no others */
         cel__memory_waiter for_memory;
         cel__timer returning; /* set while a message is on its way back to us */
-        cel__arrival kept;    /* holds the room for that message */
+        cel__arrival kept;    /* holds the room for that message, and has its digest and its last ticket */
 
         /* Copies. */
         cel__seen *seen;                        /* owned */
@@ -188,7 +193,7 @@ void cel__arrival_drop_body(cel__arrival *arrival);
 /* Give back a message that waits without its body, if there is room now for its `bytes`, which is kept. Returns whether it is gone. */
 bool cel__intake_fetch_again(cel__intake *intake, cel__arrival *arrival, size_t bytes, cel__memory_use *use);
 
-/* Is a message of so many `bytes` the one that room is kept for? Then the room is free for it. */
-bool cel__intake_has_come_again(cel__intake *intake, const cel_message *message, size_t bytes);
+/* Is this message, of so many `bytes`, the one that room is kept for? Then the room is free for it. */
+bool cel__intake_has_come_again(cel__intake *intake, const cel__delivery *delivery, size_t bytes);
 
 #endif

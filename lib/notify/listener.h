@@ -69,6 +69,11 @@ struct cel_notification_listener {
         cel__list leaving;
         batch *open;       /* owned; of decoded jobs, which its handler's turn has come for; NULL: none */
         cel__timer window; /* set while a batch is open: it begins then, full or not */
+
+        /* With an order, the bus is asked about a queue while a message that is fetched again stays away. */
+        char dropped_from[256]; /* the queue of the last message whose body was dropped */
+        cel_task *inquiry;      /* a reference; NULL unless it runs */
+        unsigned inquiries_n;   /* since that message went back */
 };
 
 /* --- job.c ------------------------------------------------------------------------------------ */

@@ -17,6 +17,7 @@
 #include "rt/task.h"
 
 #include <celadon/log.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 enum {
@@ -185,8 +186,10 @@ static fate begin_job(cel_notification_listener *listener, job *j)
                 /* Dropped bodies are fetched one at a time. If all went back that there is room for now, most would be dropped again,
                  * and RabbitMQ drops what was given back too often. */
                 if (!cel__timer_is_set(&intake->returning) &&
-                    cel__intake_fetch_again(intake, &j->arrival, j->message_bytes, NULL))
+                    cel__intake_fetch_again(intake, &j->arrival, j->message_bytes, NULL)) {
+                        listener->inquiries_n = 0;
                         return JOB_GONE;
+                }
                 j = intake->in_order ? NULL : first_whole(listener);
         }
         if (!j || (!first && intake->bytes > intake->bytes_max)) /* some grew when they were decompressed */
@@ -255,6 +258,27 @@ static bool begin_overdue_job(cel__arrival *arrival)
         return true;
 }
 
+static int inquire(cel_ctx *ctx, void *arg)
+{
+        cel_notification_listener *listener = arg;
+        cel_queue_state state;
+
+        cel_transport_inspect_queue(ctx, listener->transport, listener->dropped_from, &state);
+        listener->inquiry = cel_task_unref(listener->inquiry);
+        return 0;
+}
+
+/* Time does not tell a slow network from a message that has gone elsewhere, so the bus is asked twice. Its first answer shows that it has
+ * the message back, and the second comes behind the message. */
+static bool may_job_return(cel__intake *intake)
+{
+        cel_notification_listener *listener = cel__container(intake, cel_notification_listener, intake);
+
+        return listener->inquiry ||
+               (listener->inquiries_n++ < 2 &&
+                cel__task_spawn(listener->scope, "inquiry", inquire, listener, &listener->inquiry) >= 0);
+}
+
 /* --- Deliveries ------------------------------------------------------------------------------- */
 
 static void on_unreadable(cel__intake *intake, const cel__delivery *delivery)
@@ -274,7 +298,7 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery)
         j->listener = listener;
         j->message_bytes = delivery->message->body_bytes;
         j->number = listener->came_n++;
-        bool again = cel__intake_has_come_again(&listener->intake, delivery->message, j->message_bytes);
+        bool again = cel__intake_has_come_again(&listener->intake, delivery, j->message_bytes);
         if (delivery->message->redelivered) {
                 if (job_decode(j) < 0 || cel__arrival_replaces_lost(&j->arrival)) {
                         job_end(j, CEL_SETTLE_REQUEUE);
@@ -292,10 +316,12 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery)
         const cel__list *waiting = &listener->intake.waiting;
         bool behind_dropped = listener->intake.in_order && !again && !cel__list_empty(waiting) &&
                               !cel__container(waiting->previous, cel__arrival, node)->delivery.message;
-        if (cel__intake_has_room(&listener->intake, j->message_bytes, NULL) && !behind_dropped)
+        if (cel__intake_has_room(&listener->intake, j->message_bytes, NULL) && !behind_dropped) {
                 cel__arrival_hold(&j->arrival, CEL__MEMORY_WAITING, j->message_bytes);
-        else
+        } else {
+                snprintf(listener->dropped_from, sizeof(listener->dropped_from), "%s", delivery->queue);
                 cel__arrival_drop_body(&j->arrival);
+        }
         cel__intake_wait(&listener->intake, &j->arrival, again);
         begin_pending(&listener->intake);
         cel__intake_watch(&listener->intake);
@@ -322,7 +348,8 @@ int pending_init(cel_notification_listener *listener, cel__loop *loop,
                                               .on_unreadable = on_unreadable,
                                               .begin = begin_pending,
                                               .begin_overdue = begin_overdue_job,
-                                              .give_back = give_back_job};
+                                              .give_back = give_back_job,
+                                              .may_return = may_job_return};
         int r = cel__intake_init(&listener->intake, &user, listener->driver, loop, options->bytes_max,
                                  options->memory);
 
@@ -335,6 +362,8 @@ int pending_init(cel_notification_listener *listener, cel__loop *loop,
 void cel_notification_listener_stop(cel_notification_listener *listener)
 {
         listener->draining = true;
+        if (listener->inquiry)
+                cel_task_cancel(listener->inquiry);
         batch_give_back(listener);
         cel__intake_stop(&listener->intake);
 }

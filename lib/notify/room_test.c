@@ -10,6 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+static void pass_seconds(world *w, unsigned n)
+{
+        while (n-- > 0)
+                fixture_advance_ms(&w->f, 1000);
+}
+
 TEST(what_there_is_no_room_for_is_given_back_when_it_is_its_turn)
 {
         static const char text[] = "{\"event_type\": \"x\", \"_unique_id\": \"\"}";
@@ -48,7 +54,7 @@ TEST(what_goes_back_for_want_of_room_keeps_its_room_and_its_place)
                 CHECK_STR(w.settled, "aq--");
                 deliver(&w, "two", true);
                 CHECK_STR(w.settled, "aqq-a");
-                fixture_advance_ms(&w.f, 1000); /* "six" goes to somebody else */
+                pass_seconds(&w, in_order ? 3 : 1); /* "six" goes to somebody else */
                 CHECK_STR(w.settled, "aqqqa");
                 world_fini(&w);
         }
@@ -92,10 +98,28 @@ TEST(with_an_order_nothing_overtakes_what_is_on_its_way_back)
         deliver(&w, large, false);
         open_gate(&w);
         CHECK_STR(w.settled, "aq");
+        w.answer_ms = 10000;
+        pass_seconds(&w, 20); /* the network is slow */
         deliver(&w, "", false);
+        deliver(&w, "other", true); /* of the same size */
         CHECK_INT(w.handled, 1);
         deliver(&w, large, true);
-        CHECK_STR(w.settled_order, "0132");
+        CHECK_STR(w.settled_order, "01423");
+        world_fini(&w);
+}
+
+TEST(what_is_on_its_way_back_overtakes_nothing_on_a_new_channel)
+{
+        world w;
+
+        world_init_ordered(&w);
+        deliver(&w, "one", false);
+        deliver(&w, large, false);
+        open_gate(&w);
+        w.incarnation++;
+        deliver(&w, "", true);
+        deliver(&w, large, true);
+        CHECK_STR(w.settled_order, "0123");
         world_fini(&w);
 }
 

@@ -41,6 +41,13 @@ static void bus_doubt(void *subscription)
         ((world *)subscription)->doubts++;
 }
 
+static int bus_inspect(cel_ctx *ctx, void *bus, const char *name, cel_queue_state *ret_state)
+{
+        CHECK_STR(name, "q");
+        *ret_state = (cel_queue_state){0};
+        return cel_sleep_ms(ctx, ((world *)bus)->answer_ms);
+}
+
 static void bus_nothing(void *arg)
 {
         (void)arg;
@@ -68,6 +75,7 @@ static int bus_settle(cel__delivery *delivery, cel_settlement how)
 
 static const cel__driver bus_driver = {.scheme = "test",
                                        .free = bus_nothing,
+                                       .inspect = bus_inspect,
                                        .subscribe = bus_subscribe,
                                        .doubt = bus_doubt,
                                        .stop = bus_stop,

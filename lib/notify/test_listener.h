@@ -30,6 +30,7 @@ typedef struct world {
         unsigned messages_n;
         unsigned incarnation; /* of the connection: what came in an earlier one is stale */
         unsigned doubts;      /* how often the bus was to look after the subscription */
+        int64_t answer_ms;    /* it takes so long to tell of a queue */
         bool hold;            /* deliver() leaves the loop alone */
         char seen[128];       /* the last handler's text, and its JSON */
         int result;           /* of handlers */
