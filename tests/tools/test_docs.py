@@ -4,8 +4,6 @@ import re
 import subprocess
 from pathlib import Path
 
-import pytest
-
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -15,7 +13,6 @@ def test_the_listener_in_the_readme_is_the_example():
     assert listing == example[example.index('#include'):]
 
 
-@pytest.mark.long
 def test_the_site_of_the_documentation_has_no_link_that_leads_nowhere():
     done = subprocess.run([ROOT / 'tools/fresh', 'docs', ROOT / 'tools/docs'], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     assert done.returncode == 0, done.stdout

@@ -8,8 +8,6 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 
-pytestmark = pytest.mark.long  # as the checks themselves are no part of `make test`
-
 MAP = '''
 | folder | what lives there | may include |
 |---|---|---|
@@ -217,7 +215,7 @@ def test_run_tests_fails_when_the_build_does(toy):
     assert last_line(toy.complaint('run-tests', 'plain')) == '0 passed, 1 failed'
 
 
-@pytest.mark.parametrize('parts, build', [(['functional'], 'build'), (['functional', 'long'], 'build-asan')])
+@pytest.mark.parametrize('parts, build', [(['functional'], 'build'), pytest.param(['functional', 'long'], 'build-asan', marks=pytest.mark.long)])
 def test_run_tests_runs_each_functional_test_with_its_build(toy, parts, build):
     shutil.copytree(ROOT / 'tests/support/parts', toy.root / 'tests/support/parts')
     toy.write('tests/tools/test_none.py', '')
