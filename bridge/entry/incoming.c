@@ -16,6 +16,7 @@ static bool read_body(cel_ctx *ctx, bridge_incoming *in)
 {
         bool is_stranger = in->entry->guard.config->kind >= BRIDGE_GUARD_STANDARD; /* so far */
         size_t enough = BRIDGE_ROOM_SMALL_BYTES;
+        int64_t patience_ms = in->entry->config->timeout_ms; /* for all waits for room together */
         cel_time begun = cel_ctx_now(ctx);
         int r;
         CEL_WITHIN_MS(ctx, BRIDGE_ENTRY_BODY_MS_MAX);
@@ -24,10 +25,13 @@ static bool read_body(cel_ctx *ctx, bridge_incoming *in)
         in->request->memory_waits = &in->share.room->waiting;
         in->body.bytes_max = in->entry->config->message_bytes_max;
         while ((r = bridge_http_read_body(ctx, in->request, &in->body, enough)) > 0) {
+                cel_time asked = cel_ctx_now(ctx);
+                CEL_WITHIN_MS(ctx, patience_ms);
+
                 enough *= 2;
-                CEL_WITHIN_MS(ctx, in->entry->config->timeout_ms);
                 if (bridge_room_grow(ctx, &in->share, COPIES * enough) < 0)
                         return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, no_room);
+                patience_ms -= (cel_ctx_now(ctx).ns - asked.ns) / CEL_NS_PER_MS;
         }
         if (r == CEL_ECLOSED)
                 bridge_problem_set(in, BRIDGE_PROBLEM_GONE, NULL);
