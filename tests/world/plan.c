@@ -102,7 +102,7 @@ void plan_draw(uint64_t seed)
         p->is_alone = p->is_ordered && p->bridges_n == 1 && !p->is_short && !p->is_cold &&
                       draw_below(dice, 2);
         p->is_gentle |= p->is_alone;
-        if (p->large_percent && draw_below(dice, 2)) /* so many in a row that mem_max leaves no room */
+        if (p->large_percent && draw_below(dice, 4) == 2) /* so many in a row that mem_max leaves no room */
                 for (unsigned n = 1 + draw_below(dice, p->events_n), last = n + LARGE_IN_A_ROW;
                      n < last && n <= p->events_n; n++)
                         sim.events[n].padding_bytes = draw_below(dice, LARGE_BYTES_MAX);
