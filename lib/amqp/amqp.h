@@ -138,7 +138,7 @@ bool cel__amqp_channel_is_settled(const cel__amqp_channel *channel);
  * number, and its memory, are another's. Never waits. */
 void cel__amqp_channel_close(cel__amqp_channel *channel);
 
-/* The same, whatever the ctx says. Waits: until the broker has agreed, or the connection is lost. */
+/* The same. Waits: until the broker has agreed, the connection is lost, or the ctx ends the wait. */
 void cel__amqp_channel_close_and_wait(cel_ctx *ctx, cel__amqp_channel *channel);
 
 /* Declare a queue, its exchange and its binding, now and after each reconnect. As

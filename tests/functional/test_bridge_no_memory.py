@@ -106,12 +106,12 @@ def test_a_start_that_has_no_memory_behind_its_first_event_says_so_or_goes_on(bu
     bus.publish(b'first', exchange='', key='orders')
     api.hold()
     ends = []
-    with AmqpProxy(bus.broker.port) as proxy:
-        config = bridge_config(bus.url(port=proxy.port), route(api.url, **{'from': {'queue': 'orders'}, 'match': None, 'order': 'queue'}))
-        for number in range(1, 16):  # those of its next question
-            memory.let_fail(0)
+    ordered = route(api.url, **{'from': {'queue': 'orders'}, 'match': None, 'order': 'queue'})
+    for number in range(1, 16):  # those of its next question
+        memory.let_fail(0)
+        with AmqpProxy(bus.broker.port) as proxy:
             consumes = proxy.at('broker', 'basic.consume-ok', hold)
-            with start_bridge(config, services=False, environment=memory.environment) as bridge:
+            with start_bridge(bridge_config(bus.url(port=proxy.port), ordered), services=False, environment=memory.environment) as bridge:
                 consumes.happened.wait_for(1)
                 answer = proxy.at('broker', 'channel.close', hold)
                 consumes.release()
