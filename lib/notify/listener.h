@@ -73,7 +73,9 @@ struct cel_notification_listener {
         /* With an order, the bus is asked about a queue while a message that is fetched again stays away. */
         char dropped_from[256]; /* the queue of the last message whose body was dropped */
         cel_task *inquiry;      /* a reference; NULL unless it runs */
-        unsigned inquiries_n;   /* since that message went back */
+        unsigned inquiries_n;   /* since the last delivery */
+        /* The last such message went elsewhere, as to the end of a quorum queue. On that channel, nothing waits for the next one. */
+        bool loses_places;
 };
 
 /* --- job.c ------------------------------------------------------------------------------------ */

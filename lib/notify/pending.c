@@ -180,16 +180,14 @@ static fate begin_job(cel_notification_listener *listener, job *j)
 
         if (listener->driver->is_stale(&j->arrival.delivery)) /* the bus delivers it again */
                 return settle_unbegun(j, CEL_SETTLE_REQUEUE);
-        if (intake->in_order && cel__timer_is_set(&intake->returning)) /* an earlier one is on its way back */
-                return JOB_LATER;
+        if (intake->in_order && !listener->loses_places && cel__timer_is_set(&intake->returning))
+                return JOB_LATER; /* an earlier one is on its way back */
         if (!j->arrival.delivery.message) {
                 /* Dropped bodies are fetched one at a time. If all went back that there is room for now, most would be dropped again,
                  * and RabbitMQ drops what was given back too often. */
                 if (!cel__timer_is_set(&intake->returning) &&
-                    cel__intake_fetch_again(intake, &j->arrival, j->message_bytes, NULL)) {
-                        listener->inquiries_n = 0;
+                    cel__intake_fetch_again(intake, &j->arrival, j->message_bytes, NULL))
                         return JOB_GONE;
-                }
                 j = intake->in_order ? NULL : first_whole(listener);
         }
         if (!j || (!first && intake->bytes > intake->bytes_max)) /* some grew when they were decompressed */
@@ -268,15 +266,18 @@ static int inquire(cel_ctx *ctx, void *arg)
         return 0;
 }
 
-/* Time does not tell a slow network from a message that has gone elsewhere, so the bus is asked twice. Its first answer shows that it has
- * the message back, and the second comes behind the message. */
+/* Time does not tell a slow network from a message that has gone elsewhere, so the bus is asked twice, with no delivery in between. Its first
+ * answer shows that it has the message back, and the second that nothing is on its way. */
 static bool may_job_return(cel__intake *intake)
 {
         cel_notification_listener *listener = cel__container(intake, cel_notification_listener, intake);
 
+        if (!listener->inquiry && listener->inquiries_n++ == 2)
+                listener->loses_places = true;
+        if (listener->loses_places)
+                return false;
         return listener->inquiry ||
-               (listener->inquiries_n++ < 2 &&
-                cel__task_spawn(listener->scope, "inquiry", inquire, listener, &listener->inquiry) >= 0);
+               cel__task_spawn(listener->scope, "inquiry", inquire, listener, &listener->inquiry) >= 0;
 }
 
 /* --- Deliveries ------------------------------------------------------------------------------- */
@@ -299,6 +300,9 @@ void pending_on_delivery(void *arg, const cel__delivery *delivery)
         j->message_bytes = delivery->message->body_bytes;
         j->number = listener->came_n++;
         bool again = cel__intake_has_come_again(&listener->intake, delivery, j->message_bytes);
+        listener->inquiries_n = 0;
+        if (again || delivery->ticket.incarnation != listener->intake.kept.delivery.ticket.incarnation)
+                listener->loses_places = false;
         if (delivery->message->redelivered) {
                 if (job_decode(j) < 0 || cel__arrival_replaces_lost(&j->arrival)) {
                         job_end(j, CEL_SETTLE_REQUEUE);

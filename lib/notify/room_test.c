@@ -101,10 +101,30 @@ TEST(with_an_order_nothing_overtakes_what_is_on_its_way_back)
         w.answer_ms = 10000;
         pass_seconds(&w, 20); /* the network is slow */
         deliver(&w, "", false);
+        pass_seconds(&w, 20);
         deliver(&w, "other", true); /* of the same size */
         CHECK_INT(w.handled, 1);
         deliver(&w, large, true);
         CHECK_STR(w.settled_order, "01423");
+        world_fini(&w);
+}
+
+TEST(with_an_order_nothing_waits_for_a_queue_that_keeps_no_places)
+{
+        world w;
+
+        world_init_ordered(&w);
+        deliver(&w, "one", false);
+        deliver(&w, large, false);
+        open_gate(&w);
+        pass_seconds(&w, 3); /* it has gone to the end of the queue */
+        w.hold = true;
+        deliver(&w, "two", false);
+        deliver(&w, large, false);
+        fixture_settle(&w.f);
+        deliver(&w, "", false);
+        fixture_settle(&w.f);
+        CHECK_STR(w.settled, "aqaqa");
         world_fini(&w);
 }
 
