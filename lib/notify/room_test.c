@@ -89,15 +89,21 @@ TEST(with_an_order_what_has_no_room_keeps_its_place_however_long_it_waits)
         world_fini(&w);
 }
 
+/* A listener with an order whose large message has gone back for want of room, and is to come again. */
+static void world_init_fetching(world *w)
+{
+        world_init_ordered(w);
+        deliver(w, "one", false);
+        deliver(w, large, false);
+        open_gate(w);
+        CHECK_STR(w->settled, "aq");
+}
+
 TEST(with_an_order_nothing_overtakes_what_is_on_its_way_back)
 {
         world w;
 
-        world_init_ordered(&w);
-        deliver(&w, "one", false);
-        deliver(&w, large, false);
-        open_gate(&w);
-        CHECK_STR(w.settled, "aq");
+        world_init_fetching(&w);
         w.answer_ms = 10000;
         pass_seconds(&w, 20); /* the network is slow */
         deliver(&w, "", false);
@@ -113,10 +119,7 @@ TEST(with_an_order_nothing_waits_for_a_queue_that_keeps_no_places)
 {
         world w;
 
-        world_init_ordered(&w);
-        deliver(&w, "one", false);
-        deliver(&w, large, false);
-        open_gate(&w);
+        world_init_fetching(&w);
         pass_seconds(&w, 3); /* it has gone to the end of the queue */
         w.hold = true;
         deliver(&w, "two", false);
@@ -132,10 +135,7 @@ TEST(what_is_on_its_way_back_overtakes_nothing_on_a_new_channel)
 {
         world w;
 
-        world_init_ordered(&w);
-        deliver(&w, "one", false);
-        deliver(&w, large, false);
-        open_gate(&w);
+        world_init_fetching(&w);
         w.incarnation++;
         deliver(&w, "", true);
         deliver(&w, large, true);
