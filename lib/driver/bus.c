@@ -166,7 +166,7 @@ static void bus_unsubscribe(void *arg)
         free(s);
 }
 
-/* The transport may be closed while this waits. */
+/* The transport may be closed while this waits, and while a listener gets ready to subscribe. */
 static int check_open(cel_ctx *ctx, const file_bus *b, int r)
 {
         return r >= 0 && !b->bus ? cel_fail(ctx, CEL_ECLOSED, "the transport is closed") : r;
@@ -175,7 +175,7 @@ static int check_open(cel_ctx *ctx, const file_bus *b, int r)
 /* Nothing is delivered before everything is declared. */
 static int consume_all(cel_ctx *ctx, subscription *s, const cel__subscription_options *options)
 {
-        int r = 0;
+        int r = check_open(ctx, s->bus, 0);
 
         for (unsigned i = 0; i < options->queues_n && r >= 0; i++)
                 r = check_open(ctx, s->bus, cel__bus_declare(ctx, s->bus->bus, &options->queues[i]));
