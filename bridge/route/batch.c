@@ -48,10 +48,14 @@ typedef struct batch {
         slot slots[];
 } batch;
 
+/* A poison message fails its batches, and the other events of those batches succeed on retry. That looks like an overload, during which no attempt
+ * counts. So suspects have separate batches, where a poison message finds no new events to fail. */
+enum { BATCH_OF_OTHERS, BATCH_OF_SUSPECTS, BATCH_KINDS };
+
 struct bridge_batcher {
         const bridge_route_config *config; /* borrowed */
         bridge_route_config form;          /* the same, for a request whose body is there; it owns nothing */
-        batch *open;                       /* borrowed; NULL: none that takes more */
+        batch *open[BATCH_KINDS];          /* borrowed; NULL: no batch of that kind accepts more events */
         bool halved;                       /* that was told */
 };
 
@@ -70,7 +74,7 @@ int bridge_batcher_new(const bridge_route_config *config, bridge_batcher **ret_b
 
 bridge_batcher *bridge_batcher_free(bridge_batcher *batcher)
 {
-        assert(!batcher || !batcher->open);
+        assert(!batcher || (!batcher->open[BATCH_OF_OTHERS] && !batcher->open[BATCH_OF_SUSPECTS]));
         free(batcher);
         return NULL;
 }
@@ -101,8 +105,9 @@ static batch *batch_new(unsigned count)
 static void close_batch(bridge_batcher *batcher, batch *b)
 {
         cel_future_complete(b->closed, 0, NULL);
-        if (batcher->open == b)
-                batcher->open = NULL;
+        for (unsigned i = 0; i < BATCH_KINDS; i++)
+                if (batcher->open[i] == b)
+                        batcher->open[i] = NULL;
 }
 
 static unsigned count_members(const batch *b, range of)
@@ -423,6 +428,12 @@ static int lead_batch(cel_ctx *ctx, bridge_route *route, batch *b)
         return r;
 }
 
+/* A throttled event stays with the new events for a while, because more batches would use up the API's rate limit. */
+static bool may_be_poison(const bridge_attempts *attempts)
+{
+        return attempts->counted > 0 || attempts->n >= 4;
+}
+
 int bridge_batch_attempt(cel_ctx *ctx, bridge_route *route, const cel_notification *n,
                          const bridge_request *request, bridge_attempts *attempts,
                          bridge_outcome *ret_outcome)
@@ -431,13 +442,14 @@ int bridge_batch_attempt(cel_ctx *ctx, bridge_route *route, const cel_notificati
         bridge_batcher *batcher = route->batcher;
         member m = {.n = n, .request = request, .attempts = attempts, .outcome = ret_outcome};
         bool is_alone = attempts->counted > 1; /* it may be why its batches are refused */
+        batch **open = &batcher->open[may_be_poison(attempts) ? BATCH_OF_SUSPECTS : BATCH_OF_OTHERS];
 
         m.body = bridge_request_body(request, &m.body_bytes);
         size_t bytes = m.body_bytes + 1; /* with what stands between two */
-        if (!is_alone && batcher->open && batcher->open->bytes + bytes > config->bytes)
-                close_batch(batcher, batcher->open);
-        bool leads = is_alone || !batcher->open;
-        batch *b = leads ? batch_new(config->count) : batcher->open;
+        if (!is_alone && *open && (*open)->bytes + bytes > config->bytes)
+                close_batch(batcher, *open);
+        bool leads = is_alone || !*open;
+        batch *b = leads ? batch_new(config->count) : *open;
         if (!b) {
                 bridge_answer_judge_failure(ctx, route->config, CEL_ENOMEM, &(cel_http_failure){0}, attempts,
                                             ret_outcome);
@@ -450,7 +462,7 @@ int bridge_batch_attempt(cel_ctx *ctx, bridge_route *route, const cel_notificati
         if (is_alone || b->n == config->count || b->bytes >= config->bytes)
                 close_batch(batcher, b);
         else
-                batcher->open = b;
+                *open = b;
         int r = leads ? lead_batch(ctx, route, b) : cel_await(ctx, b->done, NULL);
         b->slots[place].member = NULL;
         batch_unref(b);

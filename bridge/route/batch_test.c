@@ -37,7 +37,7 @@ typedef struct world {
         bridge_route route;
         event events[EVENTS_MAX];
         unsigned events_n;
-        unsigned counted; /* attempts of the next event */
+        unsigned attempts_n, counted; /* attempts of the next event */
         char url[64];
 } world;
 
@@ -112,7 +112,7 @@ static event *join(world *w, const char *body)
 {
         event *e = &w->events[w->events_n];
 
-        *e = (event){.world = w, .attempts.counted = w->counted};
+        *e = (event){.world = w, .attempts = {.n = w->attempts_n, .counted = w->counted}};
         snprintf(e->key, sizeof(e->key), "id-%u", ++w->events_n);
         snprintf(e->body, sizeof(e->body), "%s", body);
         memcpy(e->attempts.key, e->key, sizeof(e->key));
@@ -460,6 +460,26 @@ TEST(an_event_that_is_refused_again_and_again_goes_alone)
         join(&w, "[4]");
         wait_for_all(&w);
         CHECK_STR(stub_api_body(&w.api, 1), "[[1],[3],[4]]");
+        world_fini(&w);
+}
+
+TEST(possible_poison_messages_share_a_batch_only_with_each_other)
+{
+        world w = {0};
+
+        world_init(&w);
+        for (unsigned i = 0; i < 4; i++) {
+                w.attempts_n = (unsigned[]){0, 3, 1, 4}[i];
+                w.counted = i == 2;
+                join(&w, (char[]){(char)('0' + i), 0});
+                fixture_advance_ms(&w.f, 10);
+        }
+        fixture_advance_ms(&w.f, 60);
+        fixture_wait(&w.f, w.events[0].task);
+        CHECK_STR(stub_api_body(&w.api, 0), "[0,1]");
+        fixture_advance_ms(&w.f, 20);
+        wait_for_all(&w);
+        CHECK_STR(stub_api_body(&w.api, 1), "[2,3]");
         world_fini(&w);
 }
 

@@ -12,7 +12,7 @@ BUILD = Path(os.environ.get('CELADON_BUILD', Path(__file__).resolve().parents[2]
 
 # Quick scenarios in which the bridge meets all goals.
 HELD = ['grid-healthy.*', 'grid-closes-idle.steady', 'grid-poison-10%-422.steady', 'grid-down-10s-*.bursts', 'grid-down-10min-503.steady',
-        'grid-limit-429.bursts', 'random-5%-500', 'outage-10min-503-retry-after']
+        'grid-limit-429.bursts', 'random-5%-500', 'outage-10min-503-retry-after', 'batch-run-20-404']
 
 
 def weather(*arguments):

@@ -179,6 +179,36 @@ static void add_settings(const table *t)
             "see-other-after-the-work");
 }
 
+static void add_batches(const table *t)
+{
+        const settings batched = {.concurrency = 80, .batch = 20, .timeout_ms = 10 * SECOND};
+        scenario s;
+
+        EACH (n, 1, 20, 300)
+                EACH (status, 404, 500) {
+                        s = (scenario){.streams = {steady(2, 40 * MINUTE, 0), at_once(n, 1)},
+                                       .poison = {.status = status},
+                                       .settings = batched};
+                        add(t, s, "batch-run-%d-%d", n, status);
+                }
+        s = (scenario){.streams = {steady(50, 3 * MINUTE, 0)}, .settings = batched};
+        EACH (status, 500, 503) {
+                s.flakiness = (flakiness){status, 0.2};
+                add(t, s, "batch-random-20%%-%d", status);
+        }
+        s.flakiness = (flakiness){0};
+        EACH (status, 500, 503, UNREACHABLE) {
+                s.outage = (outage){.status = status, .begin_ms = 10 * SECOND, .ms = 2 * MINUTE};
+                add(t, s, "batch-outage-2min-%s", status_name(status));
+        }
+        s.outage = (outage){0};
+        s.streams[0] = steady(100, 3 * MINUTE, 0);
+        EACH (status, 429, 500) {
+                s.limit = (limit){.status = status, .per_s = 3};
+                add(t, s, "batch-limit-3-per-s-%d", status);
+        }
+}
+
 /* --- Tenants ---------------------------------------------------------------------------------- */
 
 static void add_tenants(const table *t)
@@ -314,6 +344,7 @@ void scenario_each_row(void (*on_row)(const scenario *s, void *arg), void *arg)
         add_outages(&t);
         add_overload(&t);
         add_settings(&t);
+        add_batches(&t);
         add_tenants(&t);
         add_grid(&t);
 }

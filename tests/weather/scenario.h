@@ -84,6 +84,7 @@ typedef struct pool {
 /* Keys of the route. 0 or false: the key is not set. */
 typedef struct settings {
         unsigned concurrency, max_attempts, breaker_failures;
+        unsigned batch; /* its `count` */
         int64_t timeout_ms, backoff_base_ms, backoff_cap_ms, breaker_open_ms, order_block_ms;
         bool breaker_off, ordered, isolated; /* the tenant is the order_key and the isolation_key */
 } settings;

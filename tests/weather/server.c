@@ -10,7 +10,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { REQUEST_BYTES_MAX = 8192 };
+enum { REQUEST_BYTES_MAX = 8192, BATCH_MAX = 100 };
+
+/* The events of one request. */
+typedef struct batch {
+        event *events[BATCH_MAX]; /* borrowed */
+        size_t n;
+} batch;
 
 typedef struct connection {
         server *server;     /* borrowed */
@@ -18,8 +24,8 @@ typedef struct connection {
         unsigned backend;
 } connection;
 
-/* Read a whole request and return its event. Returns NULL if the client or the API closes the connection. */
-static event *read_request(cel_ctx *ctx, const connection *c)
+/* Read a whole request. Returns false if the client or the API closes the connection. */
+static bool read_request(cel_ctx *ctx, const connection *c, batch *ret_batch)
 {
         char text[REQUEST_BYTES_MAX + 1], *body = NULL;
         const history *h = c->server->api.history;
@@ -27,16 +33,20 @@ static event *read_request(cel_ctx *ctx, const connection *c)
         int64_t until_ms = api_reachable_until_ms(&c->server->api, c->backend, now_ms);
         CEL_WITHIN_MS(ctx, until_ms == NEVER ? INT64_MAX : until_ms - now_ms);
 
-        for (size_t n = 0; !body || !strchr(body, '}');) {
+        for (size_t n = 0; !body || !strchr(body, h->scenario->settings.batch ? ']' : '}');) {
                 int r = cel_stream_read(ctx, c->stream, text + n, REQUEST_BYTES_MAX - n);
 
                 if (r <= 0 || (idle_ms > 0 && world_now_ms() - now_ms >= idle_ms))
-                        return NULL;
+                        return false;
                 n += (size_t)r;
                 text[n] = '\0';
-                body = strstr(text, "\r\n\r\n" EVENT_PREFIX);
+                body = strstr(text, "\r\n\r\n");
         }
-        return &h->events[strtoul(strchr(body, ':') + 1, NULL, 10)];
+        for (ret_batch->n = 0; (body = strstr(body, EVENT_PREFIX)); ret_batch->n++) {
+                cel_assert(ret_batch->n < BATCH_MAX);
+                ret_batch->events[ret_batch->n] = &h->events[strtoul(body + strlen(EVENT_PREFIX), &body, 10)];
+        }
+        return true;
 }
 
 static int write_response(cel_ctx *ctx, const connection *c, const request *r)
@@ -50,23 +60,43 @@ static int write_response(cel_ctx *ctx, const connection *c, const request *r)
         return cel_stream_write_all(ctx, c->stream, text, (size_t)n);
 }
 
-/* Returns whether the connection stays open. */
-static bool respond(cel_ctx *ctx, const connection *c, event *e)
+/* One poison message fails its whole batch. The history has a request for each event. */
+static request execute_batch(const connection *c, const batch *b)
 {
         history *h = c->server->api.history;
-        request r = api_request(&c->server->api, c->backend, e, world_now_ms());
+        size_t decisive = 0;
+
+        for (size_t i = 0; i < b->n; i++)
+                decisive = b->events[i]->poison ? i : decisive;
+        request r = api_request(&c->server->api, c->backend, b->events[decisive], world_now_ms());
+
+        for (size_t i = 0; i < b->n; i++) {
+                event *e = r.event = b->events[i];
+
+                r.is_retry = e->requests > 0;
+                if (i != decisive)
+                        history_add_request(h, r);
+                if (c->server->traces)
+                        world_tell("event %td (%s, tenant %u) request %u: %s after %lld ms", e - h->events,
+                                   e->poison ? "poison" : "good", e->tenant, e->requests,
+                                   status_name(r.status), (long long)(r.ended_ms - r.began_ms));
+        }
+        return r;
+}
+
+/* Returns whether the connection stays open. */
+static bool respond(cel_ctx *ctx, const connection *c, const batch *b)
+{
+        history *h = c->server->api.history;
+        request r = execute_batch(c, b);
         char byte;
 
-        if (c->server->traces)
-                world_tell("event %td (%s, tenant %u) request %u: %s after %lld ms", e - h->events,
-                           e->poison ? "poison" : "good", e->tenant, e->requests, status_name(r.status),
-                           (long long)(r.ended_ms - r.began_ms));
         if (r.status == NO_RESPONSE)
                 cel_stream_read(ctx, c->stream, &byte, 1); /* until the client times out */
         if (r.status < 0 || world_sleep_until_ms(ctx, r.ended_ms) < 0 || write_response(ctx, c, &r) < 0)
                 return false;
-        if (r.status / 100 == 2)
-                history_note_delivery(h, e, world_now_ms());
+        for (size_t i = 0; i < b->n && r.status / 100 == 2; i++)
+                history_note_delivery(h, b->events[i], world_now_ms());
         if (h->good_left == 0)
                 cel_event_set(c->server->good_settled);
         return true;
@@ -75,9 +105,9 @@ static bool respond(cel_ctx *ctx, const connection *c, event *e)
 static int serve(cel_ctx *ctx, void *arg)
 {
         connection *c = arg;
-        event *e;
+        batch b;
 
-        while ((e = read_request(ctx, c)) && respond(ctx, c, e))
+        while (read_request(ctx, c, &b) && respond(ctx, c, &b))
                 ;
         cel_stream_unref(c->stream);
         free(c);

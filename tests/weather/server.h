@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The API as an HTTP server in the simulated world. A request's body begins with the event's number: {"event":17,…}. */
+ * The API as an HTTP server in the simulated world. An event begins with its number: {"event":17,…}. A batch is an array of events. */
 #ifndef CEL_TESTS_WEATHER_SERVER_H
 #define CEL_TESTS_WEATHER_SERVER_H
 
