@@ -12,6 +12,7 @@
 #include "bridge/route/admission.h"
 #include "bridge/route/attempt.h"
 #include "bridge/route/batch.h"
+#include "bridge/route/circuit.h"
 #include "bridge/route/dead_letter.h"
 #include "bridge/route/isolation.h"
 #include "bridge/route/journal.h"
@@ -24,6 +25,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 /* --- Reading ---------------------------------------------------------------------------------- */
@@ -180,6 +182,8 @@ static bool wait_elsewhere(cel_ctx *ctx, bridge_route *route, const cel_notifica
         cel_time limit = cel_time_add_ms(held_since, BRIDGE_HOLD_MS_MAX);
 
         attempts->delay = wait->delay;
+        if (wait->is_approximate) /* the delay queue may be shorter than the backoff by which the event has aged */
+                attempts->age_ms -= MAX(bridge_ms_until(ctx, wait->not_before) - wait->later_ms, 0);
         if (wait->tenant && (wait->delay == BRIDGE_DELAY_ISOLATED || wait->delay == BRIDGE_DELAY_KEY_BLOCKED))
                 bridge_tenant_redirect(route, attempts);
         int r = wait->nowhere_else ? CEL_ETOOBIG : bridge_park(ctx, route, n->raw, wait->later_ms, attempts);
