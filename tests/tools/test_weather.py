@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-BUILD = Path(os.environ.get('CELADON_BUILD', Path(__file__).resolve().parents[2] / 'build'))
+ROOT = Path(__file__).resolve().parents[2]
+BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build'))
 
 # Quick scenarios in which the bridge meets all goals.
 HELD = ['grid-healthy.*', 'grid-closes-idle.steady', 'grid-poison-10%-422.steady', 'grid-down-10s-*.bursts', 'grid-down-10min-503.steady',
@@ -78,6 +79,28 @@ def test_spelling_out_the_defaults_changes_nothing(name):
     spelled_config, explicit = trace(name, {key: value for key, value in defaults.items() if f' {key}:' not in config})
     assert 'max_attempts: auto' in spelled_config and ' request 1: ' in implicit
     assert explicit.splitlines() == implicit.splitlines()
+
+
+def hours_until_max_age(name, keys):
+    """For each event that reached max_age, the time from its first request to its dead letter."""
+    run = trace(name, keys)[1]
+    first = {event: float(time) for time, event in re.findall(r'([\d.]+)  event (\d+) .* request 1:', run)}
+    return [(float(time) - first[event]) / 3600 for time, event in re.findall(r'([\d.]+)  event (\d+) .* attempts: max_age', run)]
+
+
+@pytest.mark.parametrize('name', ['status-500-alone', 'status-503-alone', 'status-503'])
+def test_a_delay_queue_that_shortens_a_backoff_does_not_shorten_max_age(name):
+    hours, = hours_until_max_age(name, {})
+    assert 23 <= hours <= 24.1
+
+
+@pytest.mark.parametrize('name, more_keys', [('status-500', {}), ('status-503-alone', {}), ('grid-down-20h-500.hourly', {}),
+                                             ('grid-down-20h-hangs.hourly', {}), ('status-400', {'status': '{4xx: retry}'}),
+                                             ('status-404', {'status': '{4xx: retry}'})])
+def test_the_manuals_recipe_retries_for_two_hours(name, more_keys):
+    recipe = re.search(r'### Retry for two hours\s+```yaml\n(.*?)```', (ROOT / 'docs/HOW-DO-I.md').read_text(), re.DOTALL)[1]
+    hours = hours_until_max_age(name, dict(line.split(': ', 1) for line in recipe.splitlines()) | more_keys)
+    assert hours and all(abs(each - 2) <= 5 / 60 for each in hours), hours
 
 
 def seconds(text):
