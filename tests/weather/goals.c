@@ -579,7 +579,7 @@ void judge(const history *h, const history *ideal, score ret_scores[GOALS])
         judge_good_dead_letters(&t);
         if (h->cut_short) {
                 add_score(&t, GOAL_REPUBLISHED, (double)h->republished / (double)h->events_n,
-                          REPUBLISHED_PER_EVENT_MAX);
+                          (double)republished_per_event_max(h->ended_ms));
                 return;
         }
         judge_delay(&t);

@@ -28,8 +28,14 @@ typedef struct request {
         bool hit_outage; /* that affects all requests */
 } request;
 
-/* A bridge that republishes more than this for each event only cycles its backlog through the delay queues. */
-enum { REPUBLISHED_PER_EVENT_MAX = 50, REPUBLISHED_IN_ANY_CASE = 5000 };
+/* A bridge that republishes more than this for each event only cycles its backlog through the delay queues. One delay is two republished
+ * messages. The bound is 50 delays, and one more for every ten minutes of the run. */
+static inline size_t republished_per_event_max(int64_t now_ms)
+{
+        return 2 * (size_t)(50 + now_ms / (10 * MINUTE));
+}
+
+enum { REPUBLISHED_IN_ANY_CASE = 5000 };
 
 typedef struct history {
         const scenario *scenario; /* borrowed */

@@ -49,7 +49,8 @@ int __wrap_cel_publish(cel_ctx *ctx, cel_transport *transport, const cel_message
 
         if (e && strcmp(message->routing_key, "dead") != 0) {
                 if (++run.history->republished >
-                    REPUBLISHED_PER_EVENT_MAX * run.history->events_n + REPUBLISHED_IN_ANY_CASE) {
+                    republished_per_event_max(world_now_ms()) * run.history->events_n +
+                            REPUBLISHED_IN_ANY_CASE) {
                         run.history->cut_short = true;
                         end_run();
                 }
