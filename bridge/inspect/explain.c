@@ -224,7 +224,7 @@ static void print_conditions(FILE *out, const bridge_route_config *route, const 
                 fputs("    every attempt counts; an open circuit breaker lengthens the waits\n", out);
         else if (class == BRIDGE_RETRY && route->has_attempts_max)
                 fputs("    attempts do not count toward max_attempts while the circuit breaker is open\n"
-                      "    a status such as 404 may mean a bad deployment: a max_attempts below 7 applies only after the API has accepted another event\n",
+                      "    after 404 and similar statuses an event gets 7 attempts even if max_attempts is lower, unless the API accepts another event meanwhile\n",
                       out);
         else
                 fprintf(out,
