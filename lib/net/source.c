@@ -151,7 +151,8 @@ int cel__source_enter(cel__source *source, cel_ctx *ctx, const char *where)
 
 /* --- Watching --------------------------------------------------------------------------------- */
 
-/* Wake who waits for `events` on this loop; returns those that somebody waits for. */
+/* Wake the tasks that wait for `events` on this loop. Returns the events that woke a task. A task that was woken earlier does not count, so that
+ * a busy loop stops polling the descriptor until that task has run. */
 static int wake_locked(watch *w, int events)
 {
         int awaited = 0;
@@ -159,10 +160,10 @@ static int wake_locked(watch *w, int events)
         cel__list_for_each (node, &w->source->waiters) {
                 cel__source_waiter *waiter = cel__container(node, cel__source_waiter, node);
 
-                if (waiter->watcher != w || !(waiter->needs & events))
+                if (waiter->watcher != w || !(waiter->needs & events) || !cel__wait_finish(&waiter->wait, 0))
                         continue;
                 awaited |= waiter->needs & events;
-                if (cel__wait_finish(&waiter->wait, 0) && w->source->one_by_one)
+                if (w->source->one_by_one)
                         break;
         }
         return awaited;

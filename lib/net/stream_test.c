@@ -7,6 +7,7 @@
 #include <celadon/process.h>
 #include <celadon/stream.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -172,6 +173,42 @@ TEST_STREAMS(a_read_waits_for_bytes_and_gets_what_there_is)
         put(f, b, "hello");
         CHECK_INT(fixture_actor_wait(f, reader), 5);
         CHECK_BYTES(c.bytes, "hello", 5);
+}
+
+static int wait_until_readable(cel_ctx *ctx, void *fd)
+{
+        return cel_fd_wait(ctx, *(int *)fd, CEL_READABLE);
+}
+
+/* A loop with thousands of ready tasks polls many times before the last task runs. */
+TEST(a_descriptor_is_not_polled_while_its_woken_task_has_not_run)
+{
+        fixture f = fixture_new();
+        uv_loop_t *uv = &cel__runtime_loop(f.runtime)->uv;
+        call c = {.n = 10};
+        int ends[2];
+
+        CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends), 0);
+        CHECK_INT(cel_stream_from_fd(ends[0], "left", &c.stream), 0);
+        cel_task *reader = fixture_spawn(&f, "reader", read_some, &c);
+        cel_task *waiter = fixture_spawn(&f, "waiter", wait_until_readable, &ends[1]);
+
+        CHECK_INT(write(ends[0], "a", 1), 1);
+        CHECK_INT(write(ends[1], "b", 1), 1);
+        uv_run(uv, UV_RUN_NOWAIT);
+        uv_run(uv, UV_RUN_NOWAIT);
+        CHECK_INT(poll(&(struct pollfd){.fd = uv_backend_fd(uv), .events = POLLIN}, 1, 0), 0);
+        fixture_settle(&f);
+        CHECK_RESULT(reader, 1);
+        CHECK_RESULT(waiter, CEL_READABLE);
+
+        reader = fixture_spawn(&f, "reader", read_some, &c);
+        CHECK_INT(write(ends[1], "cd", 2), 2);
+        fixture_settle(&f);
+        CHECK_RESULT(reader, 2);
+        cel_stream_unref(c.stream);
+        close(ends[1]);
+        fixture_free(&f);
 }
 
 TEST_STREAMS(an_end_is_read_as_often_as_asked_after_what_came_before)

@@ -504,16 +504,27 @@ int cel__wait_block(cel__wait *wait)
 
 /* --- Descriptors ------------------------------------------------------------------------------ */
 
+typedef struct fd_watch {
+        cel__wait *wait;     /* borrowed */
+        cel__poller *poller; /* owned; NULL: the descriptor has become ready */
+} fd_watch;
+
+/* Stop polling now. Until the task runs, each poll would report the descriptor again, which is quadratic with thousands of ready tasks. */
 static void on_ready(void *arg, int events)
 {
-        if (events)
-                cel__wait_finish(arg, events);
+        fd_watch *watch = arg;
+
+        if (!events)
+                return;
+        watch->poller = cel__poller_free(watch->poller);
+        cel__wait_finish(watch->wait, events);
 }
 
 /* libuv makes a descriptor non-blocking. One of others, such as a terminal that is read and written, stays as it is. */
-static int watch_as_it_is(cel__wait *wait, int fd, cel__poller **ret_poller)
+static int watch_as_it_is(fd_watch *watch, int fd)
 {
-        int flags = fcntl(fd, F_GETFL), r = cel__poller_new(wait->ctx->loop, fd, on_ready, wait, ret_poller);
+        int flags = fcntl(fd, F_GETFL);
+        int r = cel__poller_new(watch->wait->ctx->loop, fd, on_ready, watch, &watch->poller);
 
         if (flags >= 0 && !(flags & O_NONBLOCK))
                 fcntl(fd, F_SETFL, flags);
@@ -523,16 +534,16 @@ static int watch_as_it_is(cel__wait *wait, int fd, cel__poller **ret_poller)
 static int block_task_fd(cel__wait *wait, int fd, int events)
 {
         cel_ctx *ctx = wait->ctx;
-        cel__poller *poller;
-        int r = watch_as_it_is(wait, fd, &poller);
+        fd_watch watch = {.wait = wait};
+        int r = watch_as_it_is(&watch, fd);
 
         if (r < 0 && decide(wait, r))
                 return cel_fail(ctx, r, "descriptor %d cannot be watched: %s", fd, cel_error_text(r));
         if (r < 0) /* somebody has finished it already: take that in */
                 return cel__wait_block(wait);
-        cel__poller_want(poller, events);
+        cel__poller_want(watch.poller, events);
         r = cel__wait_block(wait);
-        cel__poller_free(poller);
+        cel__poller_free(watch.poller);
         return r;
 }
 
