@@ -208,5 +208,9 @@ scenario scenario_generate(uint64_t seed)
 
                 add_stream(&s, (stream){end_ms(first), 30, .per_s = 30.0 * SECOND / (double)ms});
         }
+        if (!s.settings.isolated && !s.pool.workers && happens(&random, 0.1)) {
+                s.settings.batch = (unsigned)PICK(&random, 5, 20, 100);
+                s.settings.concurrency = 4 * s.settings.batch;
+        }
         return s;
 }
