@@ -304,7 +304,7 @@ static int try_until_settled(cel_ctx *ctx, bridge_route *route, const cel_notifi
                 }
                 int r = make_attempt(ctx, route, n, request, attempts, &outcome);
 
-                block->status = attempts->status > 0 ? attempts->status : block->status;
+                bridge_order_note_status(block, attempts->status);
                 outcome.of_failing_key = bridge_order_is_failing(route, block);
                 bridge_decision decision =
                         bridge_complete_attempt(ctx, route, wait, attempts, r < 0 ? NULL : &outcome);

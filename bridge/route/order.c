@@ -137,6 +137,18 @@ static bool has_key(const bridge_route *route, const bridge_block *block)
         return route->config->flow.order == BRIDGE_ORDER_KEY && block->place && block->place->taken;
 }
 
+void bridge_order_note_status(bridge_block *block, int status)
+{
+        if (status <= 0)
+                return;
+        if (block->status_lead == 0)
+                block->status = status;
+        if (status == block->status)
+                block->status_lead++;
+        else
+                block->status_lead--;
+}
+
 bool bridge_order_is_failing(const bridge_route *route, const bridge_block *block)
 {
         return has_key(route, block) &&

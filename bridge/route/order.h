@@ -29,10 +29,14 @@ void bridge_order_leave(bridge_route *route, bridge_place *place);
 /* How long an event has blocked its lane, by waits that were its own. */
 typedef struct bridge_block {
         const bridge_place *place; /* borrowed; NULL in tests */
-        int status;                /* of the last response; 0: no attempt got a response */
+        int status;                /* of most of the event's responses; 0: no attempt got a response */
+        unsigned status_lead;      /* see bridge_order_note_status() */
         int64_t ms;
         bool stops; /* it has stopped the route */
 } bridge_block;
+
+/* Add a response's status to a majority vote, so that one failure by chance does not decide which status marks the key as failing. */
+void bridge_order_note_status(bridge_block *block, int status);
 
 /* Was the previous event of this key dead-lettered as order_blocked, after the same status? Then the event gets one attempt, and its failure says nothing about the
  * API. */

@@ -46,6 +46,13 @@ def test_one_timeout_does_not_dead_letter_the_event_behind_a_poison_message():
     assert 'ok seed-34 good-dead' in run
 
 
+def test_one_503_by_chance_does_not_dead_letter_the_event_behind_a_poison_message():
+    """An ordered route, poison messages that get 500, and a tenth of all requests that get 503."""
+    run = weather('--trace', 'seed-700897')
+    assert re.search(r'reason=order_blocked status=503 attempts=([2-9]|\d\d)', run), 'no poison message ends with a 503'
+    assert 'ok seed-700897 good-dead' in run
+
+
 def test_the_ideal_sender_meets_all_goals():
     assert misses('--sender', 'ideal', 'run-[12]*', 'poison-*', 'random-*', 'backend-*', 'outage-*', 'limit-*', 'worker-*', 'grid-*') == set()
 
