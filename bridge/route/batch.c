@@ -56,6 +56,7 @@ struct bridge_batcher {
         const bridge_route_config *config; /* borrowed */
         bridge_route_config form;          /* the same, for a request whose body is there; it owns nothing */
         batch *open[BATCH_KINDS];          /* borrowed; NULL: no batch of that kind accepts more events */
+        bool is_rate_limited;              /* the last request that failed got 429 */
         bool halved;                       /* that was told */
 };
 
@@ -345,6 +346,8 @@ static int send_range(cel_ctx *ctx, bridge_route *route, batch *b, range of)
         }
         if (r < 0)
                 return r;
+        if (outcome.verdict.class != BRIDGE_OK)
+                route->batcher->is_rate_limited = outcome.status == 429;
         if (is_refused(b, of, &outcome))
                 return 1;
         if (!response || !tell_each(route, b, of, response, &outcome, sent_ms))
@@ -434,6 +437,12 @@ static bool may_be_poison(const bridge_attempts *attempts)
         return attempts->counted > 0 || attempts->n >= 4;
 }
 
+/* A poison message can also cause a 502, 503 or 504, which never counts. A 429 asks for fewer requests, not for more. */
+static bool must_be_alone(const bridge_batcher *batcher, const bridge_attempts *attempts)
+{
+        return attempts->counted > 1 || (attempts->blamed > 3 && !batcher->is_rate_limited);
+}
+
 int bridge_batch_attempt(cel_ctx *ctx, bridge_route *route, const cel_notification *n,
                          const bridge_request *request, bridge_attempts *attempts,
                          bridge_outcome *ret_outcome)
@@ -441,7 +450,7 @@ int bridge_batch_attempt(cel_ctx *ctx, bridge_route *route, const cel_notificati
         const bridge_batch_config *config = &route->config->batch;
         bridge_batcher *batcher = route->batcher;
         member m = {.n = n, .request = request, .attempts = attempts, .outcome = ret_outcome};
-        bool is_alone = attempts->counted > 1; /* it may be why its batches are refused */
+        bool is_alone = must_be_alone(batcher, attempts);
         batch **open = &batcher->open[may_be_poison(attempts) ? BATCH_OF_SUSPECTS : BATCH_OF_OTHERS];
 
         m.body = bridge_request_body(request, &m.body_bytes);

@@ -8,7 +8,8 @@
  *     - Who gives up before (it was cancelled) is left out; when the leader is cancelled, so is the batch, and nothing of it
  *       counts as an attempt.
  *     - Several that are refused for good: the first half is sent alone, then the second, until the one is found that is to blame.
- *     - An event that may be a poison message shares a batch only with other such events. It is sent alone once two of its failures count.
+ *     - An event that may be a poison message shares a batch only with other such events. An event that keeps failing while the API accepts other
+ *       events is sent alone.
  *     - Events are in the request as they joined, so what is ordered before stays ordered.
  *
  * All of it runs on the route's loop. */

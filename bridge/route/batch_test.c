@@ -37,7 +37,7 @@ typedef struct world {
         bridge_route route;
         event events[EVENTS_MAX];
         unsigned events_n;
-        unsigned attempts_n, counted; /* attempts of the next event */
+        unsigned attempts_n, counted, blamed; /* attempts of the next event */
         char url[64];
 } world;
 
@@ -112,7 +112,8 @@ static event *join(world *w, const char *body)
 {
         event *e = &w->events[w->events_n];
 
-        *e = (event){.world = w, .attempts = {.n = w->attempts_n, .counted = w->counted}};
+        *e = (event){.world = w,
+                     .attempts = {.n = w->attempts_n, .counted = w->counted, .blamed = w->blamed}};
         snprintf(e->key, sizeof(e->key), "id-%u", ++w->events_n);
         snprintf(e->body, sizeof(e->body), "%s", body);
         memcpy(e->attempts.key, e->key, sizeof(e->key));
@@ -461,6 +462,22 @@ TEST(an_event_that_is_refused_again_and_again_goes_alone)
         wait_for_all(&w);
         CHECK_STR(stub_api_body(&w.api, 1), "[[1],[3],[4]]");
         world_fini(&w);
+}
+
+TEST(an_event_that_is_throttled_repeatedly_is_sent_alone_except_after_a_429)
+{
+        for (int status = 429; status <= 502; status += 502 - 429) {
+                world w = {.statuses = {status}, .blamed = 4};
+
+                world_init(&w);
+                fixture_wait(&w.f, join(&w, "1")->task);
+                join(&w, "2");
+                join(&w, "3");
+                join(&w, "4");
+                wait_for_all(&w);
+                CHECK_INT(stub_api_requests_n(&w.api), status == 429 ? 2 : 4);
+                world_fini(&w);
+        }
 }
 
 TEST(possible_poison_messages_share_a_batch_only_with_each_other)

@@ -514,7 +514,7 @@ static void judge_limit(const trial *t)
         add_score(t, GOAL_LIMIT_REQUESTS, (double)h->requests_n / (double)settled, 3);
 }
 
-/* A request that begins in the same millisecond as the response arrives is not counted. */
+/* A request that begins in the same millisecond as the response arrives is not counted, nor is a batch that was already filling. */
 static void judge_retry_after(const trial *t)
 {
         const history *h = t->history;
@@ -529,7 +529,8 @@ static void judge_retry_after(const trial *t)
                 judged++;
                 for (const request *later = r + 1;
                      later < end && later->began_ms < r->ended_ms + r->retry_after_s * SECOND; later++)
-                        if (later->began_ms > r->ended_ms && later->event &&
+                        if (later->began_ms > r->ended_ms + (t->settings.batch ? LINGER_MS : 0) &&
+                            later->event &&
                             (!t->settings.isolated || later->event->tenant == r->event->tenant)) {
                                 early++;
                                 break;

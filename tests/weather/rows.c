@@ -185,7 +185,7 @@ static void add_batches(const table *t)
         scenario s;
 
         EACH (n, 1, 20, 300)
-                EACH (status, 404, 500) {
+                EACH (status, 404, 500, 502) {
                         s = (scenario){.streams = {steady(2, 40 * MINUTE, 0), at_once(n, 1)},
                                        .poison = {.status = status},
                                        .settings = batched};
@@ -203,7 +203,7 @@ static void add_batches(const table *t)
         }
         s.outage = (outage){0};
         s.streams[0] = steady(100, 3 * MINUTE, 0);
-        EACH (status, 429, 500) {
+        EACH (status, 429, 500, 503) {
                 s.limit = (limit){.status = status, .per_s = 3};
                 add(t, s, "batch-limit-3-per-s-%d", status);
         }

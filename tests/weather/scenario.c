@@ -80,7 +80,7 @@ static void print_settings(const settings *s, const char *before, FILE *to)
         if (s->concurrency)
                 fprintf(to, "%sconcurrency: %u", before, s->concurrency);
         if (s->batch)
-                fprintf(to, "%sbatch: {count: %u, linger: 1s}", before, s->batch);
+                fprintf(to, "%sbatch: {count: %u, linger: %dms}", before, s->batch, LINGER_MS);
         if (s->max_attempts)
                 fprintf(to, "%smax_attempts: %u", before, s->max_attempts);
         if (s->backoff_base_ms)

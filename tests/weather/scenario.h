@@ -22,6 +22,7 @@ enum {
         STREAMS_MAX = 4,
         WORKERS_MAX = 16,
         NAME_BYTES = 48,
+        LINGER_MS = 1000, /* of a batch */
         NOISY_TENANT = 0, /* the tenant that `one_tenant` refers to */
 };
 
