@@ -166,10 +166,10 @@ static void draw_additions(uint64_t *dice)
                 draw_tenants(dice);
 }
 
-/* With a rate and no hold_max, only a few events pass per delay: a large backlog cannot end in time. */
+/* With a rate or tenants, and no hold_max, only a few events pass per delay: a large backlog cannot end in time. */
 static void avoid_slow_backlog(plan *p)
 {
-        if (p->has_rate && p->hold_s == 0 && p->events_n > 100)
+        if ((p->has_rate || p->has_tenants) && p->hold_s == 0 && p->events_n > 100)
                 p->hold_s = 2;
 }
 
