@@ -51,6 +51,7 @@ typedef struct bridge_due {
         unsigned old_absent; /* for bridge_park_use_old() */
 
         cel__seen *answering; /* owned; names of source queues */
+        cel__seen *missing;   /* owned; names of source queues that an event has just not found */
         cel__list in_flight;  /* of publish */
         cel_event *confirmed; /* owned; pulsed when a publish leaves `in_flight` */
         cel_event *diverted;  /* owned; set when an event goes to the overdue queue */
@@ -161,8 +162,10 @@ static int publish_to_source(cel_ctx *ctx, bridge_due *due, const cel_message *c
         cel__list_remove(&p.node);
         cel_event_set(due->confirmed);
         cel_event_clear(due->confirmed);
-        if (r == CEL_EUNROUTABLE)
+        if (r == CEL_EUNROUTABLE) {
+                cel__seen_add(due->missing, queue, cel_ctx_now(ctx));
                 return cel_fail(ctx, r, "the queue does not exist, or its node is down");
+        }
         return r == CEL_ENACK ? cel_fail(ctx, r, "the queue is full, or its node is down") : r;
 }
 
@@ -422,7 +425,8 @@ int bridge_due_start(cel_ctx *ctx, bridge_broker *broker, const bridge_park_conf
         cel__list_init(&due->in_flight);
         int r = cel_event_new(&due->confirmed) < 0 || cel_event_new(&due->diverted) < 0 ||
                                 cel_event_new(&due->pass_over) < 0 ||
-                                cel__seen_new(ANSWERING_MAX, ANSWERING_MS_MAX, &due->answering) < 0
+                                cel__seen_new(ANSWERING_MAX, ANSWERING_MS_MAX, &due->answering) < 0 ||
+                                cel__seen_new(ANSWERING_MAX, ANSWERING_MS_MAX, &due->missing) < 0
                         ? CEL_ENOMEM
                         : cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &due->scope);
         if (r >= 0)
@@ -446,6 +450,7 @@ void bridge_due_stop(cel_ctx *ctx, bridge_broker *broker)
                 cel_scope_close(ctx, due->scope);
         }
         cel__seen_free(due->answering);
+        cel__seen_free(due->missing);
         cel_event_free(due->confirmed);
         cel_event_free(due->diverted);
         cel_event_free(due->pass_over);
@@ -455,4 +460,9 @@ void bridge_due_stop(cel_ctx *ctx, bridge_broker *broker)
 uint64_t bridge_due_overdue(const bridge_broker *broker)
 {
         return broker->due ? broker->due->overdue + broker->due->unconsumed : 0;
+}
+
+bool bridge_due_misses(const bridge_broker *broker, const char *queue, cel_time now)
+{
+        return broker->due && broker->due->missing && cel__seen_has(broker->due->missing, queue, now);
 }

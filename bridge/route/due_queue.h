@@ -25,4 +25,7 @@ void bridge_due_stop(cel_ctx *ctx, bridge_broker *broker);
 /* The last count of this broker's overdue events: their delay is over, but they cannot return to their source queue. Never waits. */
 uint64_t bridge_due_overdue(const bridge_broker *broker);
 
+/* Has a delayed event failed to return in the last ten seconds, because this queue does not exist? Never waits. */
+bool bridge_due_misses(const bridge_broker *broker, const char *queue, cel_time now);
+
 #endif

@@ -16,6 +16,7 @@
  * conditions at all. */
 #include "bridge/route/circuit.h"
 #include "bridge/route/delivery.h"
+#include "bridge/route/due_queue.h"
 #include "bridge/route/fan_out.h"
 #include "bridge/route/needs.h"
 #include "bridge/route/opening.h"
@@ -155,6 +156,12 @@ static bool may_look(const bridge_inlet *inlet)
                !bridge_broker_stats(inlet->broker).blocked;
 }
 
+/* An operator may delete the queue while it is empty and delayed events still have to return to it. */
+static bool is_missed(const bridge_inlet *inlet, cel_time now)
+{
+        return bridge_due_misses(inlet->broker, inlet->source->route->own_queue, now);
+}
+
 /* Consume the queue if it exists. With a shared source or tenant isolation the check repeats, because
  * other bridges may create the queue later. */
 static void look_for_own_queue(cel_ctx *ctx, bridge_route *route)
@@ -165,6 +172,11 @@ static void look_for_own_queue(cel_ctx *ctx, bridge_route *route)
 
                 if (!may_look(inlet))
                         continue;
+                if (is_missed(inlet, cel_ctx_now(ctx))) {
+                        CEL_WITHIN_MS(ctx, ANSWER_MS_MAX);
+
+                        bridge_own_declare(ctx, inlet->transport, route);
+                }
                 int r = ask_for_queue(ctx, inlet);
                 if (r >= 0 && inlet->unneeded) /* check again: the publish has waited */
                         open_later(ctx, inlet);
@@ -224,9 +236,12 @@ void bridge_own_hand_over(cel_ctx *ctx, const bridge_route *route, bridge_route 
 
 static bool is_due(const bridge_route *route, cel_time now)
 {
-        for (size_t i = 0; i < route->source.inlets_n; i++)
-                if (route->source.inlets[i].look_at.ns <= now.ns && may_look(&route->source.inlets[i]))
+        for (size_t i = 0; i < route->source.inlets_n; i++) {
+                const bridge_inlet *inlet = &route->source.inlets[i];
+
+                if (may_look(inlet) && (inlet->look_at.ns <= now.ns || is_missed(inlet, now)))
                         return true;
+        }
         return false;
 }
 

@@ -58,6 +58,16 @@ def test_events_of_a_deleted_queue_are_overdue_until_it_exists_again(bus, api, s
     assert bus.queue(DUE).ready == bus.queue(OVERDUE).ready == 0
 
 
+@on_both_buses
+@pytest.mark.sanitized
+def test_a_missing_backlog_queue_is_declared_for_its_delayed_events(bus, api, start_bridge):
+    bridge = start_bridge(config(bus, api, 'live')).ready()
+    delay_events(bus, 'celadon.park.for.live')
+    api.answered.wait_for_each(BODIES, lambda request: request.body)
+    assert bridge.drain() == 0
+    assert len(api.requests) == STRANDED
+
+
 @pytest.mark.brokers
 def test_events_of_a_full_queue_return_when_it_has_room(bus, api, start_bridge):
     bridge = start_bridge(config(bus, api, 'live')).ready()
