@@ -464,5 +464,5 @@ uint64_t bridge_due_overdue(const bridge_broker *broker)
 
 bool bridge_due_misses(const bridge_broker *broker, const char *queue, cel_time now)
 {
-        return broker->due && broker->due->missing && cel__seen_has(broker->due->missing, queue, now);
+        return broker->due && cel__seen_has(broker->due->missing, queue, now);
 }

@@ -175,7 +175,8 @@ static void look_for_own_queue(cel_ctx *ctx, bridge_route *route)
                 if (is_missed(inlet, cel_ctx_now(ctx))) {
                         CEL_WITHIN_MS(ctx, ANSWER_MS_MAX);
 
-                        bridge_own_declare(ctx, inlet->transport, route);
+                        if (need_own_queue(ctx, inlet) >= 0)
+                                continue;
                 }
                 int r = ask_for_queue(ctx, inlet);
                 if (r >= 0 && inlet->unneeded) /* check again: the publish has waited */
