@@ -85,6 +85,7 @@ bridge_diagnosis bridge_control_record(bridge_control *control, const bridge_att
                 diagnosis = record_failure(control, attempts, outcome, sent, now);
         }
         diagnosis.is_tripped = bridge_breaker_is_tripped(control->breaker);
+        diagnosis.may_be_outage = control->breaker->consecutive_failures > 0;
         diagnosis.retry_delay_ms = bridge_breaker_retry_delay_ms(control->breaker, now);
         return diagnosis;
 }

@@ -76,15 +76,27 @@ static int64_t backoff_ms(const bridge_route_config *config, unsigned n, int64_t
         return bridge_wait_ms(config->backoff_ms_base, cap_ms, n, random);
 }
 
+/* Does the backoff count toward order_block_max? A route with few keys cannot open its breaker, so the first signs of an outage suffice to stop
+ * the count (order-rollout-with-3-keys in `make weather`). Poison messages in all keys give the same signs, so the count continues after
+ * two attributed failures (order-poison-500-random-503). */
+static bool blocks_key(const bridge_route_config *config, const bridge_attempts *attempts,
+                       const bridge_diagnosis *diagnosis)
+{
+        if (diagnosis->is_tripped)
+                return false;
+        if (config->flow.has_block_max || attempts->attributed > 1)
+                return true;
+        return attempts->blamed > 1 && attempts->n > diagnosis->tolerated && !diagnosis->may_be_outage;
+}
+
 /* The backoff grows with the event's own failures. After any other failure it stays short, because the cause may end at any time. */
 static bridge_decision plan_retry(const bridge_route_config *config, const bridge_attempts *attempts,
                                   const bridge_diagnosis *diagnosis, bool counts, uint32_t random)
 {
-        bool is_explicit = config->flow.has_block_max, is_unusual = attempts->n > diagnosis->tolerated;
         bridge_decision decision = {.step = BRIDGE_STEP_AGAIN,
-                                    .blocks_key = !diagnosis->is_tripped &&
-                                                  (is_explicit || (is_unusual && attempts->blamed > 1)),
-                                    .is_unusual = is_unusual && (is_explicit || diagnosis->has_history)};
+                                    .blocks_key = blocks_key(config, attempts, diagnosis),
+                                    .is_unusual = attempts->n > diagnosis->tolerated &&
+                                                  (config->flow.has_block_max || diagnosis->has_history)};
         unsigned own = MAX(attempts->counted, attempts->attributed + 1);
         unsigned n = attempts->n - attempts->excused;
         int64_t cap_ms = INT64_MAX;

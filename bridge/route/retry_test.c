@@ -175,6 +175,24 @@ TEST(an_event_is_to_blame_for_those_behind_it_also_where_somebody_has_written_fo
         CHECK(!decide_in_outage(&route, &attempts, 500, 60000).blocks_key);
 }
 
+TEST(signs_of_an_outage_stop_order_block_max_unless_two_failures_were_attributed_to_the_event)
+{
+        static const struct {
+                unsigned attributed;
+                bool may_be_outage, blocks_key;
+        } cases[] = {{0, false, true}, {0, true, false}, {1, true, false}, {2, true, true}};
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                bridge_attempts attempts = {.n = 3, .blamed = 3, .attributed = cases[i].attributed};
+                const bridge_diagnosis diagnosis = {.is_failure = true,
+                                                    .may_be_outage = cases[i].may_be_outage};
+                const bridge_outcome outcome = of_status(500);
+
+                CHECK_INT(bridge_decide(&config, &attempts, &outcome, &diagnosis, 0, LONGEST).blocks_key,
+                          cases[i].blocks_key);
+        }
+}
+
 TEST(an_attempt_that_counts_gets_its_full_backoff_during_an_outage)
 {
         bridge_route_config route = config;

@@ -356,6 +356,15 @@ static void add_ordered_poison(const table *t)
                        .limit = {429, 1, .sliding_s = 5},
                        .settings = {.concurrency = 4, .ordered = true}},
             "order-limit-counts-rejections");
+
+        /* The outage finds each key's first event in its retries, so too few new events fail to open the circuit breaker. */
+        EACH (tenants, 3, 10)
+                add(t,
+                    (scenario){.streams = {{SECOND, 200, .per_s = 22.5}},
+                               .tenants = (unsigned)tenants,
+                               .outage = {500, 5 * SECOND, 30 * MINUTE, .rollout_ms = 2 * SECOND},
+                               .settings = {.concurrency = 128, .ordered = true}},
+                    "order-rollout-with-%d-keys", tenants);
         EACH (status, 503, NO_RESPONSE)
                 EACH (poison_status, 500, 503) {
                         scenario s = {.streams = {steady(0.5, 30 * MINUTE, 0.03)},
