@@ -49,6 +49,7 @@ typedef struct bridge_due {
         bridge_rung_name due_name, overdue_name;
         cel_scope *scope;    /* owned */
         unsigned old_absent; /* for bridge_park_use_old() */
+        bool must_declare;   /* the last declaration failed, and may have left a queue without its binding */
 
         cel__seen *answering; /* owned; names of source queues */
         cel__seen *missing;   /* owned; names of source queues that an event has just not found */
@@ -169,6 +170,14 @@ static int publish_to_source(cel_ctx *ctx, bridge_due *due, const cel_message *c
         return r == CEL_ENACK ? cel_fail(ctx, r, "the queue is full, or its node is down") : r;
 }
 
+static int declare_queues(cel_ctx *ctx, bridge_due *due)
+{
+        int r = bridge_park_declare(ctx, due->broker->transport, due->park);
+
+        due->must_declare = r < 0;
+        return r;
+}
+
 static int publish_as_overdue(cel_ctx *ctx, bridge_due *due, cel_message *copy, cel_headers *headers)
 {
         bridge_forget_deaths(headers); /* RabbitMQ would drop the next return as a dead-letter cycle */
@@ -176,7 +185,7 @@ static int publish_as_overdue(cel_ctx *ctx, bridge_due *due, cel_message *copy, 
         copy->exchange = due->overdue_name.text;
         int r = cel_publish(ctx, due->broker->transport, copy, CEL_PUBLISH_MANDATORY);
         if (r == CEL_EUNROUTABLE || r == CEL_ENOTFOUND)
-                bridge_park_declare(ctx, due->broker->transport, due->park); /* for the next attempt */
+                declare_queues(ctx, due); /* for the next attempt */
         cel_event_set(due->diverted);
         return r;
 }
@@ -307,10 +316,11 @@ static void keep_consuming(cel_ctx *ctx, bridge_due *due, reader *from)
 {
         int r = from->listener ? 0 : open_reader(ctx, from);
 
-        if (r == CEL_ENOTFOUND || (r >= 0 && !cel_notification_listener_consumes(from->listener))) {
+        if (r == CEL_ENOTFOUND ||
+            (r >= 0 && (due->must_declare || !cel_notification_listener_consumes(from->listener)))) {
                 CEL_WITHIN_MS(ctx, CHECK_MS);
 
-                r = bridge_park_declare(ctx, due->broker->transport, due->park);
+                r = declare_queues(ctx, due);
         }
         bool is_refused = r < 0 && cel_refusal_of(ctx);
         if (is_refused && !due->logged_unconsumed)

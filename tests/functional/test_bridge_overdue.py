@@ -6,6 +6,7 @@ import json
 import pytest
 
 from parts import bridge_config, on_both_buses, poll, route, run_program
+from parts.proxy import AmqpProxy, internal_error
 
 DELAY, DUE, OVERDUE = 'celadon.park.delay.200ms', 'celadon.park.due', 'celadon.park.overdue'
 STRANDED = 150  # more than RabbitMQ's dead-letter worker holds (32), and than the bridge prefetches (128)
@@ -17,11 +18,17 @@ def declare(bus, name, **arguments):
         channel.queue_declare(name, durable=True, auto_delete=False, arguments=arguments)
 
 
-def config(bus, api, *names, ladder='200ms'):
+def is_bound(bus, queue):
+    """The binding is the last step of a declaration."""
+    bindings = f'rabbit_binding:list_for_source(rabbit_misc:r(<<"{bus.name}">>, exchange, <<"{queue}">>))'
+    return bus.broker.evaluate(f'length({bindings})') == '1'
+
+
+def config(bus, api, *names, ladder='200ms', **url_options):
     """Routes that park each failed event. Each declares and consumes a queue with its own name."""
     routes = [route(api.url, name, match=None, hold_max='0s', backoff={'base': '200ms', 'cap': '200ms'},
                     **{'from': {'binding': {'exchange': 'shop', 'declare_exchange': True, 'keys': [name], 'queue': name}}}) for name in names]
-    return bridge_config(bus.url(), *routes, park={'ladder': [ladder]})
+    return bridge_config(bus.url(**url_options), *routes, park={'ladder': [ladder]})
 
 
 def delay_events(bus, queue, exchange=DELAY):
@@ -111,17 +118,33 @@ def test_a_queue_that_confirms_nothing_holds_up_no_other_route(bus, api, start_b
 
 @pytest.mark.long
 def test_the_due_queue_and_the_overdue_queue_are_declared_again(bus, api, start_bridge):
+    """No deletion overlaps a declaration here, because that overlap can break every quorum queue of RabbitMQ 3.10."""
     bridge = start_bridge(config(bus, api, 'live')).ready()
     poll(lambda: bus.queue(DUE).consumers == 1, 'the consumer')
-    with bridge.suspended():  # RabbitMQ 3.10 can break all quorum queues if one is declared while it is being deleted
+    with bridge.suspended():
         bus.delete_queue(OVERDUE)
         bus.delete_queue(DUE)
-    poll(lambda: bus.queue(DUE) and bus.queue(DUE).consumers == 1, 'the consumer again')
+    poll(lambda: is_bound(bus, DUE) and is_bound(bus, OVERDUE), 'the declarations')
+    check_that_a_retry_arrives(bus, api)
     with bridge.suspended():
         bus.delete_queue(OVERDUE)
     bus.publish(b'1', exchange=DELAY, key='old')
-    check_that_a_retry_arrives(bus, api)
     bridge.wait_log('BRIDGE-PARK-OVERDUE')
+
+
+@pytest.mark.long
+def test_an_interrupted_declaration_of_the_due_queue_is_repeated(bus, api, start_bridge):
+    """The queue exists and can be consumed, but without its binding no delayed event arrives there."""
+    with AmqpProxy(bus.broker.port) as proxy:
+        bridge = start_bridge(config(bus, api, 'live', port=proxy.port)).ready()
+        poll(lambda: bus.queue(DUE).consumers == 1, 'the consumer')
+        fault = proxy.at('client', 'queue.bind', internal_error, times=100, containing=DUE.encode())
+        with bridge.suspended():
+            bus.delete_queue(DUE)
+        bridge.wait_log('BRIDGE-PARK-DUE-FAILED')
+        fault.cancel()
+        poll(lambda: is_bound(bus, DUE), 'the binding')
+        check_that_a_retry_arrives(bus, api)
 
 
 def test_an_event_that_a_shovel_has_moved_still_finds_its_source_queue(bus, api, start_bridge):

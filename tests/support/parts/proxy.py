@@ -54,6 +54,14 @@ def cut_after(pair, frame, rule):
     return False
 
 
+def internal_error(pair, frame, rule):
+    """The frame is lost, and the client gets the connection.close that RabbitMQ sends after the crash of any channel."""
+    close = struct.pack('>HHHB14sHH', 10, 50, 541, 14, b'INTERNAL_ERROR', 0, 0)
+    pair.send('broker', struct.pack('>BHI', METHOD, 0, len(close)) + close + b'\xce')
+    pair.cut()
+    return False
+
+
 def half_close(pair, frame, rule):
     """The receiver gets the frame and then the end of the stream; its own bytes still go through."""
     pair.send(frame.sender, frame.raw)
@@ -79,6 +87,9 @@ class Rule:
 
     def release(self):
         self.released.set()
+
+    def cancel(self):
+        self._times = 0
 
     def take(self, frame):
         """Is it for this frame?"""
