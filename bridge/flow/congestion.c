@@ -82,7 +82,6 @@ void bridge_congestion_fail(bridge_congestion *congestion, const bridge_outcome 
             !has_recent_retry_success(congestion, now) &&
             bridge_ms_between(congestion->trial_began, now) >= TRIAL_INTERVAL_MS)
                 congestion->trial_began = now;
-        if (congestion->window > 0 && is_rate_limit(outcome) && congestion->retry_success_ratio > often &&
-            has_recent_retry_success(congestion, now))
+        if (congestion->window > 0 && is_rate_limit(outcome) && congestion->retry_success_ratio > often)
                 congestion->window--;
 }

@@ -16,7 +16,8 @@ unsigned bridge_control_window(const bridge_control *control)
 {
         unsigned window = MIN((unsigned)control->slow_start.limit, control->slow_start.concurrency);
 
-        if (!bridge_breaker_is_tripped(control->breaker)) /* otherwise the pace is the limit */
+        /* The pace alone limits a tripped breaker (limit-10-per-s-403 in `make weather`). */
+        if (!bridge_breaker_is_tripped(control->breaker))
                 window = MIN(window, control->congestion.window);
         return MAX(window, 1);
 }
@@ -60,7 +61,7 @@ static bridge_diagnosis record_failure(bridge_control *control, const bridge_att
                                bridge_breaker_has_success_since(breaker, attempts) &&
                                        !bridge_breaker_is_tripped(breaker),
                                now);
-        if (breaker->last_failure == BRIDGE_FAILURE_TIMEOUT && sent->at.ns >= breaker->last_success.ns)
+        if (breaker->last_failure == BRIDGE_FAILURE_TIMEOUT)
                 bridge_slow_start_time_out(&control->slow_start, sent->in_flight);
         return diagnosis;
 }

@@ -32,7 +32,6 @@ void bridge_slow_start_end(bridge_slow_start *start);
 void bridge_slow_start_respond(bridge_slow_start *start, cel_time sent, unsigned in_flight_then,
                                unsigned in_flight, cel_time now);
 
-/* A request has timed out, and no later request has succeeded. */
 void bridge_slow_start_time_out(bridge_slow_start *start, unsigned in_flight_then);
 
 #endif

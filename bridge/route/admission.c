@@ -131,7 +131,8 @@ static int64_t choose_delay_ms(const bridge_route *route, const bridge_wait *wai
         if (reason.delay != BRIDGE_DELAY_RETRY)
                 return ms;
 
-        /* Likely poison messages on a quiet route do not rest in the source queue, where they would hold up new events. */
+        /* Likely poison messages on a quiet route do not rest in the source queue, where they would hold up new events. A shorter delay
+         * would republish them too often (run-300-500 in `make weather`). */
         if (now.ns >= wait->not_before.ns && wait->attempts->attributed > 1)
                 return bridge_park_rung_ms(route->park, MAX(ms, bridge_breaker_rest_ms(breaker, now)));
         return wait->is_approximate ? bridge_park_rung_ms(route->park, ms) : ms;

@@ -179,7 +179,7 @@ static bool is_hanging(const bridge_tenant *tenant)
 
 cel_time bridge_tenant_due(const bridge_route *route, const bridge_wait *wait, cel_time now)
 {
-        /* All tenants whose requests time out share half of the slots, and their retries a quarter. */
+        /* All tenants whose requests time out share half of the slots, and their retries a quarter (seed-71 in `make weather`). */
         unsigned fraction = bridge_is_retry(wait->attempts) ? 4 : 2;
 
         if (is_hanging(wait->tenant) && fraction * route->isolation->hanging >= route->config->concurrency)
@@ -213,13 +213,10 @@ static bool has_retry_after(const bridge_tenant *tenant, cel_time now)
                tenant->breaker.paused_until.ns != CEL_TIME_NEVER.ns;
 }
 
-static int64_t blocked_delay_ms(const bridge_route *route, const bridge_tenant *tenant, cel_time now)
+static int64_t blocked_delay_ms(const bridge_tenant *tenant, cel_time now)
 {
-        if (has_retry_after(tenant, now))
-                return bridge_ms_between(now, tenant->breaker.paused_until);
-        return bridge_breaker_is_tripped(&route->breaker)
-                       ? bridge_breaker_retry_delay_ms(&route->breaker, now)
-                       : bridge_breaker_rest_ms(&tenant->breaker, now);
+        return has_retry_after(tenant, now) ? bridge_ms_between(now, tenant->breaker.paused_until)
+                                            : bridge_breaker_rest_ms(&tenant->breaker, now);
 }
 
 /* Does the event's wait count toward max_age? Only if the tenant fails while other tenants succeed, and is not merely throttled. */
@@ -263,7 +260,7 @@ bool bridge_tenant_must_move(const bridge_route *route, bridge_wait *wait, bridg
             route->isolation->blocked_waiting < BRIDGE_BLOCKED_WAITING_MAX)
                 return false;
         wait->delay = BRIDGE_DELAY_KEY_BLOCKED;
-        wait->later_ms = bridge_park_rung_ms(route->park, blocked_delay_ms(route, tenant, now));
+        wait->later_ms = bridge_park_rung_ms(route->park, blocked_delay_ms(tenant, now));
         if (ages_while_blocked(route, wait, now))
                 wait->ages_ms = wait->later_ms + MAX(bridge_ms_between(wait->not_before, now), 0);
         return true;
