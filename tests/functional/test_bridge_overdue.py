@@ -125,10 +125,10 @@ def test_the_due_queue_and_the_overdue_queue_are_declared_again(bus, api, start_
         bus.delete_queue(OVERDUE)
         bus.delete_queue(DUE)
     poll(lambda: is_bound(bus, DUE) and is_bound(bus, OVERDUE), 'the declarations')
-    check_that_a_retry_arrives(bus, api)
     with bridge.suspended():
         bus.delete_queue(OVERDUE)
     bus.publish(b'1', exchange=DELAY, key='old')
+    check_that_a_retry_arrives(bus, api)
     bridge.wait_log('BRIDGE-PARK-OVERDUE')
 
 
