@@ -9,16 +9,15 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 
 MAP = '''
-| folder | what lives there | may include |
-|---|---|---|
-| `include/celadon` | the API | `jansson.h` |
-| `lib/low` | low | `include/celadon` |
-| `lib/high` | high | `include/celadon` `lib/low` `ssl/` |
-| `lib/low/special.c` | an exception | `lib/low` `uv.h` |
-| `tests` | tests | `cmocka.h` |
+# the API
+include/celadon: jansson.h
+lib/low: include/celadon
+lib/high: include/celadon lib/low ssl/
+lib/low/special.c: lib/low uv.h
+tests: cmocka.h
 '''
 FILES = {
-    'docs/internals/architecture.md': MAP,
+    'tools/layers.txt': MAP,
     'include/celadon/api.h': '#include <celadon/other.h>\n#include <jansson.h>\n#include <stddef.h>\n',
     'include/celadon/other.h': 'int other(void);\n',
     'lib/low/low.h': '#include <celadon/api.h>\n',
@@ -74,9 +73,11 @@ def test_layers_accepts_what_the_table_allows(tree):
     ('lib/low/special.c', '#include <celadon/api.h>\n', 'lib/low/special.c -> include/celadon/api.h'),
     ('include/celadon/api.h', '#include "low/low.h"\n', 'include/celadon -> lib/low/low.h'),
     ('lib/new/new.c', '', 'lib/new has C files but no row'),
-    ('docs/internals/architecture.md', MAP + '| `lib/gone` | gone | `lib/low` |\n', 'there is no lib/gone'),
-    ('docs/internals/architecture.md', MAP.replace('`ssl/`', '`ssl/` `lib/lwo`'), 'lib/high may include lib/lwo, which is neither'),
-    ('docs/internals/architecture.md', 'a map without a table\n', 'no table found'),
+    ('tools/layers.txt', MAP + 'lib/gone: lib/low\n', 'there is no lib/gone'),
+    ('tools/layers.txt', MAP.replace('ssl/', 'ssl/ lib/lwo'), 'lib/high may include lib/lwo, which is neither'),
+    ('tools/layers.txt', MAP + 'lib/low: lib/high\n', 'layers.txt:8: expected a comment'),
+    ('tools/layers.txt', MAP + 'lib/new lib/low\n', 'layers.txt:8: expected a comment'),
+    ('tools/layers.txt', '# only a comment\n', 'no rule found'),
 ])
 def test_layers_names_the_arrow_that_is_not_in_the_table(tree, file, text, complaint):
     tree.write('lib/high/high.h', '')
