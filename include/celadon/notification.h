@@ -47,6 +47,8 @@ enum {
         CEL_REQUEUE = 1, /* give it back to the queue, if the listener allows it */
         /* Acknowledge it, but do not remember it as handled: a copy went elsewhere and may come back, even redelivered. */
         CEL_PASSED_ON = 2,
+        /* Reject the message without requeueing. The broker sends it to the queue's dead-letter exchange, or drops it if there is none. */
+        CEL_REJECT = 3,
 };
 
 /* Handles one notification in a task of its own. Returns one of the above; a negative error counts as
@@ -81,8 +83,8 @@ typedef struct cel_notification_filter {
         const cel_member_pattern *payload;  /* at its top level */
 } cel_notification_filter;
 
-/* Who handles what; a notification goes to each endpoint that wants it, in their order, until one gives it back. What none
- * wants is settled at once. */
+/* Who handles what; a notification goes to each endpoint that wants it, in their order, until one returns other than CEL_HANDLED.
+ * What none wants is settled at once. */
 typedef struct cel_notification_endpoint {
         const char *const *priorities;         /* NULL-terminated; NULL: all */
         const cel_notification_filter *filter; /* NULL: everything */

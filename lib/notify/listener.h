@@ -32,7 +32,7 @@ typedef struct cel__job {
         cel_notification notification;
         json_t *made; /* owned; what a serializer has made of the message; NULL: nothing */
         bool valid;
-        bool passed_on; /* the handler returned CEL_PASSED_ON */
+        bool passed_on; /* the handler returned CEL_PASSED_ON or CEL_REJECT */
         int error;      /* unless valid */
 } job;
 
