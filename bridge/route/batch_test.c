@@ -444,6 +444,58 @@ TEST(results_are_matched_by_id_if_the_route_names_the_id_or_the_ids_are_exactly_
         }
 }
 
+/* RETRY is the verdict of an ambiguous result. */
+static void check_two(const char *settings, int status, const char *body, bridge_class first,
+                      bridge_class second)
+{
+        world w = {.statuses = {status}, .body = body, .key_prefix = ""};
+        cel_auto(bridge_config) *config = send_two(&w, settings);
+
+        CHECK_INT(stub_api_requests_n(&w.api), 1);
+        CHECK_INT(w.events[0].outcome.verdict.class, first);
+        CHECK_INT(w.events[1].outcome.verdict.class, second);
+        world_fini(&w);
+}
+
+TEST(an_error_status_without_results_acknowledges_no_event_whatever_the_settings)
+{
+        static const char *const routes[] = {
+                "status: {4xx: ok, 500: ok}, batch: {per_item: true}",
+                "status: {4xx: ok, 500: ok}, batch: {per_item: /r}, answer: {reject: json:/error exists}",
+                "status: {4xx: ok, 500: ok}, batch: {per_item: {missing: ok}}",
+                "status: {4xx: ok, 500: ok}, batch: {per_item: {results: /r, missing: ok, no_results: ok}}",
+        };
+        static const char *const bodies[] = {"",   "bad request", "{\"error\": 1}",
+                                             "[]", "{\"r\": []}", "{\"r\": null}"};
+
+        for (size_t i = 0; i < sizeof(routes) / sizeof(routes[0]); i++)
+                for (size_t j = 0; j < sizeof(bodies) / sizeof(bodies[0]); j++)
+                        check_two(routes[i], j % 2 ? 400 : 500, bodies[j], BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(routes[1], 400, "{\"r\": [{}, {\"error\": 1}]}", BRIDGE_OK, BRIDGE_REJECT);
+        check_two(routes[0], 200, "{}", BRIDGE_OK, BRIDGE_OK);
+}
+
+TEST(a_list_of_failures_may_be_omitted_and_may_name_events_by_index)
+{
+        static const char route[] =
+                "status: {400: ok}, batch: {per_item: {results: /r, index: /i, missing: ok, no_results: ok}}, answer: {reject: json:/error exists}";
+
+        check_two(route, 200, "{\"kind\": 1}", BRIDGE_OK, BRIDGE_OK);
+        check_two(route, 200, "{\"r\": null}", BRIDGE_OK, BRIDGE_OK);
+        check_two(route, 204, "", BRIDGE_OK, BRIDGE_OK);
+        check_two(route, 200, "{\"r\": [{\"i\": 0, \"error\": 1}]}", BRIDGE_REJECT, BRIDGE_OK);
+        check_two(route, 200, "{\"r\": [{\"i\": 1, \"error\": 1}]}", BRIDGE_OK, BRIDGE_REJECT);
+        check_two(route, 200, "{\"r\": [{\"i\": 2, \"error\": 1}]}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "{\"r\": [{\"id\": 1, \"error\": 1}]}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 400, "{\"r\": [{\"i\": 0, \"error\": 1}]}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 207, "{}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "{\"r\": {\"0\": 1}}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "[{\"i\": 0}]", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "<html>", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "{\"r\": [", BRIDGE_RETRY, BRIDGE_RETRY);
+}
+
 TEST(results_that_are_missing_or_unreadable_are_ambiguous_and_the_batch_is_not_halved)
 {
         static const char named[] =
