@@ -212,6 +212,14 @@ static int renew(cel_ctx *ctx, cel_transport *transport, const char *written)
         return 0;
 }
 
+unsigned bridge_transport_url_prefetch(const char *url)
+{
+        static const char option[] = "rabbit_qos_prefetch_count=";
+        const char *query = strrchr(url, '?'), *found = query ? strstr(query, option) : NULL;
+
+        return found ? (unsigned)strtoul(found + strlen(option), NULL, 10) : 0;
+}
+
 bool bridge_transport_url_is_rabbit(const char *url)
 {
         return strncmp(url, "rabbit:", 7) == 0 || strncmp(url, "amqp", 4) == 0;

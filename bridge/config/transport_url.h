@@ -28,6 +28,9 @@ void bridge_transport_url_free(char *url);
 /* Is this a RabbitMQ URL? Pass the resolved URL, because a reference can hide the scheme. */
 bool bridge_transport_url_is_rabbit(const char *url);
 
+/* The prefetch count that a RabbitMQ URL sets for all its consumers; 0: none. */
+unsigned bridge_transport_url_prefetch(const char *url);
+
 /* Like cel_transport_open(), but rereads the secrets before each connection attempt. While a secret is
  * unreadable, its previous value is used. */
 int bridge_transport_open(cel_ctx *ctx, const char *written, cel_transport **ret_transport);

@@ -3,6 +3,7 @@
 
 #include "base/random.h"
 #include "bridge/config/config_source.h"
+#include "bridge/config/transport_url.h"
 #include "bridge/route/dead_letter.h"
 #include "bridge/route/delivery.h"
 #include "bridge/route/due_queue.h"
@@ -152,6 +153,37 @@ bridge_intake bridge_intake_for(const bridge_route *route, unsigned queues_n)
         n = within(n, PREFETCH_MIN, (n > ORDERED_HANDS ? n : ORDERED_HANDS) / queues_n);
         n = within(n, 1, by_rate);
         return (bridge_intake){.prefetch = n, .hands = queues_n * n};
+}
+
+/* The prefetch count of an ordered route at its broker number `i`; 0: the route has no order, or no such RabbitMQ. */
+static unsigned get_ordered_prefetch(const bridge_route *route, size_t i)
+{
+        const bridge_source_config *from = &route->config->from;
+
+        if (route->config->flow.order == BRIDGE_ORDER_NONE || !from->transport ||
+            i >= from->transport->brokers_n ||
+            !bridge_transport_url_is_rabbit(from->transport->brokers[i].url))
+                return 0;
+        unsigned pinned = bridge_transport_url_prefetch(from->transport->brokers[i].url);
+        return pinned > 0 ? pinned
+                          : bridge_intake_for(route, (unsigned)bridge_source_count_queues(from)).prefetch;
+}
+
+void bridge_warn_of_lower_prefetch(const bridge_route *old, const bridge_route *route)
+{
+        for (size_t i = 0; i < BRIDGE_BROKERS_MAX; i++) {
+                unsigned before = get_ordered_prefetch(old, i), now = get_ordered_prefetch(route, i);
+
+                if (now == 0 || now >= before)
+                        continue;
+                cel_warn(
+                        NULL, "BRIDGE-ORDER-PREFETCH",
+                        "route=%s the reload has lowered the prefetch count from %u to %u, so a quorum queue "
+                        "may reorder the waiting events at the next reload, restart or reconnect: avoid these "
+                        "until the queue is empty, and then set rabbit_qos_prefetch_count=%u in the transport URL",
+                        route->config->name, before, now, before);
+                return;
+        }
 }
 
 /* --- Listening -------------------------------------------------------------------------------- */

@@ -41,6 +41,9 @@ typedef struct bridge_intake {
 /* For `queues_n` queues. With an order all that is fetched is in hand. */
 bridge_intake bridge_intake_for(const bridge_route *route, unsigned queues_n);
 
+/* Log a warning if a reload replaces the ordered route `old` with a route that prefetches fewer events. */
+void bridge_warn_of_lower_prefetch(const bridge_route *old, const bridge_route *route);
+
 /* Why no broker gives a source any events; NULL: one does, or will when it is back. */
 const char *bridge_source_refusal(const bridge_source *source);
 

@@ -2,6 +2,7 @@
 """Order by key over real parts: whatever fails, the API sees each key's events in the queue's order."""
 
 import json
+import re
 from collections import Counter, namedtuple
 
 import pytest
@@ -244,3 +245,35 @@ def test_events_near_the_delivery_limit_are_dead_lettered_in_order_during_an_out
     assert bridge.drain() == 0
     poll(lambda: bus.queue('orders')[:2] == (0, 0), 'an empty queue')
     assert bus.queue(DEAD).ready == 0
+
+
+@pytest.mark.brokers
+def test_a_reconnect_to_an_unavailable_quorum_queue_keeps_the_order(restartable_broker, bus, api, start_bridge):
+    """After a refused consume, the bridge first consumes on a trial connection, which requeues its events."""
+    with bus.channel() as channel:
+        channel.queue_declare('q', durable=True, auto_delete=False, arguments={'x-queue-type': 'quorum', 'x-single-active-consumer': True})
+    bus.publish(*(json.dumps({'payload': {'number': number, 'key': 0}}) for number in range(20)), exchange='', key='q')
+    api.respond = lambda request: 503
+    bridge = start_bridge(bridge_config(bus.url(), ordered(api.url, match=None, **{'from': {'queue': 'q'}}))).ready()
+    api.answered.wait_for(1)
+    server = f'amqqueue:get_pid(element(2, rabbit_amqqueue:lookup(rabbit_misc:r(<<"{bus.name}">>, queue, <<"q">>))))'
+    restartable_broker.evaluate(f'ra:stop_server(quorum_queues, {server})')
+    bus.close_connections()
+    bridge.wait_log('TRANSPORT-NOT-RESTORED')
+    restartable_broker.evaluate(f'ra:restart_server(quorum_queues, {server})')
+    bridge.wait_log('TRANSPORT-RESTORED')
+    api.respond = lambda request: 200
+    poll(lambda: len({payload(request)['number'] for request in api.answered.items() if request.status == 200}) == 20, 'all events')
+    assert list(dict.fromkeys(payload(request)['number'] for request in api.answered.items() if request.status == 200)) == list(range(20))
+
+
+def test_a_reload_warns_if_it_lowers_the_prefetch_count(bus, api, start_bridge):
+    def config(concurrency, **options):
+        return bridge_config(bus.url(**options), ordered(api.url, concurrency=concurrency))
+
+    bridge = start_bridge(config(16)).ready()
+    for changed in (config(32), config(4), config(4, rabbit_qos_prefetch_count=200), config(2, rabbit_qos_prefetch_count=200),
+                    config(2, rabbit_qos_prefetch_count=150)):
+        bridge.reload(changed)
+    assert bridge.drain() == 0
+    assert re.findall(r'BRIDGE-ORDER-PREFETCH.* from (\d+) to (\d+)', '\n'.join(map(str, bridge.log.items()))) == [('164', '108'), ('200', '150')]
