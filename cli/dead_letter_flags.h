@@ -45,6 +45,9 @@ const char *cli_check_selection(const bridge_selection *selection);
 /* Print a dead letter on one line. `failure`: why it was not replayed; NULL: none. */
 void cli_print_letter(FILE *out, const bridge_letter *letter, const char *failure, bool json);
 
+/* Print and flush that line on standard output. Returns false if the line could not be written. */
+bool cli_record_letter(const bridge_letter *letter, bool json);
+
 /* The members of that line as a JSON object, which is yours. */
 json_t *cli_letter_json(const bridge_letter *letter);
 

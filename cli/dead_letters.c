@@ -26,7 +26,7 @@ struct job {
         const char *path, *file_path;
         bridge_selection selection;
         long limit;
-        bool json, all, yes, no_delivery_limit;
+        bool json, all, yes, lists, no_delivery_limit;
 
         bridge_config *config;     /* owned */
         FILE *file;                /* owned; NULL: no --file */
@@ -268,10 +268,13 @@ static int show_letter(job *j, const bridge_dead *dead)
         return BRIDGE_SCAN_KEEP;
 }
 
+/* With --list, a dead letter is removed only after its line is written. */
 static int purge_letter(job *j, const bridge_dead *dead)
 {
-        (void)j;
-        (void)dead;
+        if (j->lists && !cli_record_letter(dead->letter, j->json)) {
+                j->selected--;
+                return BRIDGE_SCAN_KEEP;
+        }
         return BRIDGE_SCAN_REMOVE;
 }
 
@@ -290,8 +293,8 @@ static int visit_letter(cel_ctx *ctx, const bridge_dead *dead, void *arg)
                 r = j->act(j, dead);
         if (r < 0)
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
-        bool is_enough = ferror(stdout) || j->selected == (uint64_t)j->limit;
-        return r == BRIDGE_SCAN_KEEP && is_enough ? BRIDGE_SCAN_STOP : r;
+        j->pass.is_last_queue = ferror(stdout) || j->selected == (uint64_t)j->limit;
+        return r == BRIDGE_SCAN_KEEP && j->pass.is_last_queue ? BRIDGE_SCAN_STOP : r;
 }
 
 static uint64_t count_visited(void *arg)
@@ -335,7 +338,7 @@ static int pass_letters(cel_ctx *ctx, void *arg)
                                        .visit = visit_letter,
                                        .arg = j};
         j->progress = (cli_progress){.unit = "dead letters", .count = count_visited, .arg = j};
-        if (!prints_each || !isatty(STDOUT_FILENO))
+        if (!(prints_each || j->lists) || !isatty(STDOUT_FILENO))
                 cli_progress_begin(ctx, &j->progress);
         int r = bridge_pass_dead_letters(ctx, j->config, &j->pass);
         cli_progress_end(ctx, &j->progress);
@@ -490,6 +493,8 @@ static const cli_value purge_flags[] = {
          .help = "only the dead letters in this file, which `dead-letters export` has written, even if they were edited; - is standard input"},
         {"all", 0, NULL, CLI_SWITCH(job, all),
          .help = "purge the dead letters of all routes, without a filter"},
+        {"list", 0, NULL, CLI_SWITCH(job, lists),
+         .help = "print one line for each dead letter, before deleting it"},
         {"yes", 0, NULL, CLI_SWITCH(job, yes), .help = "do not ask for confirmation"},
         {CLI_FLAG_NO_DELIVERY_LIMIT(job, no_delivery_limit)},
         {CLI_FLAG_JSON(job, json)},

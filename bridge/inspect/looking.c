@@ -170,7 +170,7 @@ static int judge_replication(cel_ctx *ctx, bridge_looking *l, const bridge_route
 
 static int look_at_replication(cel_ctx *ctx, bridge_looking *l, const bridge_route_config *route)
 {
-        int r = bridge_source_is_quorum(ctx, l->transport, route);
+        int r = bridge_source_is_quorum(ctx, l->transport, route, l->findings);
 
         if (r <= 0)
                 return r;
@@ -278,6 +278,7 @@ static void judge_queue(bridge_looking *l, const json_t *queue, bool all)
         if (!name || (!is_used && (!all || is_transient(queue))))
                 return;
         bridge_judge_queue(l->findings, &use, queue, l->view.major);
+        bridge_judge_replicas(l->findings, &use, queue, l->view.nodes);
         bridge_judge_circle(l->findings, &use, l->view.queues_named);
         if (all)
                 bridge_judge_counts(l->findings, &use, queue,

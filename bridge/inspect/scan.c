@@ -15,6 +15,7 @@
 #include <celadon/celadon.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 /* --- For both methods ------------------------------------------------------------------------- */
 
@@ -50,6 +51,16 @@ int scan_open_consumer(cel_ctx *ctx, const scan_pass *pass, unsigned prefetch, c
         return cel_consumer_open(ctx, pass->transport,
                                  &(cel_consumer_options){.queue = &queue, .prefetch = prefetch},
                                  ret_consumer);
+}
+
+void scan_expect_returns(cel_ctx *ctx, scan_pass *pass, uint64_t n)
+{
+        cel_queue_state state;
+        CEL_SHIELDED_MS(ctx, SCAN_SILENT_MS_MAX);
+
+        if (n > 0 && pass->end >= 0 && !pass->has_rival && pass->options->kind == BRIDGE_SCAN_DEAD_LETTERS &&
+            cel_transport_inspect_queue(ctx, pass->transport, pass->options->queue, &state) >= 0)
+                pass->ready_after = state.messages + n;
 }
 
 void scan_close_consumer(cel_ctx *ctx, const scan_pass *pass, cel_consumer *consumer, bool is_followed)
@@ -103,9 +114,38 @@ static scan_pass begin_pass(cel_ctx *ctx, cel_transport *transport, const bridge
                            .has_rival = options->state.consumers > 0};
 }
 
+/* Wait until the requeued messages are ready again, for as long as their number grows. */
+static int await_returns(cel_ctx *ctx, const scan_pass *pass)
+{
+        uint64_t ready = 0;
+
+        for (int64_t idle_ms = 0, ms = 1; idle_ms < SCAN_MISSING_MS; ms = MIN(2 * ms, SCAN_POLL_MS)) {
+                cel_queue_state state;
+                int r = cel_sleep_ms(ctx, ms);
+
+                if (r >= 0)
+                        r = bridge_look_at_queue(ctx, pass->transport, pass->options->queue, &state);
+                if (r < 0 || state.messages >= pass->ready_after)
+                        return MIN(r, 0);
+                idle_ms = state.messages > ready ? 0 : idle_ms + ms;
+                ready = MAX(ready, state.messages);
+        }
+        return cel_fail(
+                ctx, CEL_EBUSY,
+                "%" PRIu64 " requeued messages are not ready again, so the next command will miss them: "
+                "check the queue for a delayed-retry-type, a delivery limit, a message-ttl or another "
+                "consumer, with `celadon bridge doctor --management URL`",
+                pass->ready_after - ready);
+}
+
 /* `r` is the method's result. */
 static int check_complete(cel_ctx *ctx, const scan_pass *pass, int r)
 {
+        int returned = (r == 0 || r == BRIDGE_SCAN_STOP) && pass->ready_after > 0 ? await_returns(ctx, pass)
+                                                                                  : 0;
+
+        if (returned < 0)
+                return returned;
         if (r != 0 || pass->options->kind != BRIDGE_SCAN_DEAD_LETTERS)
                 return r;
         if (pass->has_rival)

@@ -28,8 +28,10 @@ typedef struct scan_pass {
         cel_time late;                      /* when the pass ends with BRIDGE_SCAN_LATE */
 
         uint64_t counted, visited; /* the queue's messages at the start, and those that have arrived */
-        bool has_rival;            /* the queue has another consumer */
-        bool was_requeued_often;   /* a message's delivery count is near the usual limits of policies */
+        uint64_t
+                ready_after; /* the ready messages that a quorum queue must have after the pass; 0: not checked */
+        bool has_rival;      /* the queue has another consumer */
+        bool was_requeued_often; /* a message's delivery count is near the usual limits of policies */
 
         int end; /* the result, as soon as that is not 0 */
         char problem[512];
@@ -50,6 +52,10 @@ int scan_fail_as_lost(cel_ctx *ctx);
 /* Open a consumer of the pass's queue.
  * Waits:  SCAN_SILENT_MS_MAX at most, even if the ctx is cancelled: the broker may already have delivered messages. */
 int scan_open_consumer(cel_ctx *ctx, const scan_pass *pass, unsigned prefetch, cel_consumer **ret_consumer);
+
+/* The pass has cancelled its consumers, and is about to requeue `n` messages to a quorum queue. Sets `ready_after`.
+ * Waits:  as scan_open_consumer(). */
+void scan_expect_returns(cel_ctx *ctx, scan_pass *pass, uint64_t n);
 
 /* Close a cancelled consumer. The broker requeues the consumer's messages a moment later. `is_followed`: wait for that, so that the messages
  * of the next consumer come behind.

@@ -21,10 +21,13 @@
 #include <celadon/celadon.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 enum {
-        PREFETCH = 10000,
-        REQUEUED_OFTEN = 8, /* `doctor` warns of a delivery limit below 10 */
+        PREFETCH_MIN = 500,
+        PREFETCH_MAX = 10000,
+        SMALL_WINDOWS_MAX = SCAN_CONSUMERS_MAX * 9 / 10, /* the other windows are for new messages */
+        REQUEUED_OFTEN = 8,                              /* `doctor` warns of a delivery limit below 10 */
 };
 
 typedef struct scan scan;
@@ -59,6 +62,7 @@ struct scan {
         unsigned coming; /* requeued from `later`, and not here again yet */
         unsigned publishing;
         uint64_t moved;
+        bool has_removed;
 
         uint64_t old_n;       /* visited messages from before the start */
         bool has_new;         /* a later message has arrived */
@@ -105,6 +109,7 @@ static void carry_out(cel_ctx *ctx, entry *e, int action)
         scan *s = e->window->scan;
 
         if (action == BRIDGE_SCAN_REMOVE) {
+                s->has_removed = true;
                 if (settle_entry(e, CEL_SETTLE_ACK) < 0)
                         scan_note_end(ctx, s->pass, scan_fail_as_lost(ctx));
                 return;
@@ -172,6 +177,19 @@ static int receive_messages(cel_ctx *ctx, void *arg)
         return 0;
 }
 
+/* An acknowledgement costs the broker time for each held message before it in its window. So a pass that removes messages spreads the counted
+ * messages over many small windows. A pass that moves messages needs large windows, to see early whether the moved messages return. */
+static unsigned choose_prefetch(const scan *s)
+{
+        const scan_pass *pass = s->pass;
+
+        if (s->options->move || (s->windows_n > 0 && !s->has_removed) || pass->visited >= pass->counted ||
+            s->windows_n >= SMALL_WINDOWS_MAX)
+                return PREFETCH_MAX;
+        uint64_t needed = (pass->counted - pass->visited) / (SMALL_WINDOWS_MAX - s->windows_n) + 1;
+        return (unsigned)MIN(MAX(needed, PREFETCH_MIN), PREFETCH_MAX);
+}
+
 static int open_window(cel_ctx *ctx, scan *s, unsigned prefetch)
 {
         if (s->windows_n == SCAN_CONSUMERS_MAX)
@@ -195,7 +213,7 @@ static int open_next_window(cel_ctx *ctx, scan *s)
         CEL_WITHIN_MS(ctx, SCAN_SILENT_MS_MAX);
         int r = last->held < last->prefetch ? cel_consumer_cancel(ctx, last->consumer) : 0;
 
-        return r < 0 ? r : open_window(ctx, s, PREFETCH);
+        return r < 0 ? r : open_window(ctx, s, choose_prefetch(s));
 }
 
 static bool is_full(const scan *s)
@@ -318,7 +336,7 @@ static int open_first_window(cel_ctx *ctx, scan *s)
         uint64_t ready = 0;
 
         if (s->pass->counted > 0)
-                return open_window(ctx, s, PREFETCH);
+                return open_window(ctx, s, choose_prefetch(s));
         int r = open_window(ctx, s, 1);
         if (r >= 0)
                 r = scan_count_ready(ctx, s->pass, 1, &ready);
@@ -362,6 +380,15 @@ static void run_pass(cel_ctx *ctx, scan *s)
                 scan_note_end(ctx, s->pass, r);
 }
 
+static uint64_t count_unacknowledged(const scan *s)
+{
+        uint64_t n = 0;
+
+        for (unsigned i = 0; i < s->windows_n; i++)
+                n += s->windows[i].unacknowledged;
+        return n;
+}
+
 /* All consumers are cancelled before the first closes, or else one would get the messages of another. */
 static void close_scan(cel_ctx *ctx, scan *s)
 {
@@ -382,6 +409,7 @@ static void close_scan(cel_ctx *ctx, scan *s)
         }
         if (s->windows_n > 0 && is_lost(s)) /* and with it the last acknowledgements */
                 scan_note_end(ctx, s->pass, scan_fail_as_lost(ctx));
+        scan_expect_returns(ctx, s->pass, s->is_classic ? 0 : count_unacknowledged(s));
         for (unsigned i = 0; i < s->windows_n; i++) {
                 bool is_followed = i + 1 < s->windows_n ||
                                    s->pass->was_requeued_often; /* by a pass that republishes */

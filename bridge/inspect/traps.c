@@ -73,6 +73,12 @@ static void judge_retry(bridge_findings *f, const bridge_queue_use *use, const j
 {
         const char *type = bridge_setting_text(queue, "x-delayed-retry-type");
 
+        if (use->held && use->park_ms == 0 && type && strcmp(type, "disabled") != 0)
+                bridge_find(
+                        f, BRIDGE_RISK,
+                        "queue \"%s\": with delayed-retry-type %s, the dead letters that one command has requeued are "
+                        "hidden from the next command until the delay ends: set delayed-retry-type to \"disabled\"",
+                        use->name, type);
         if (!use->ordered || !type || (strcmp(type, "all") != 0 && strcmp(type, "failed") != 0))
                 return;
         bridge_find(
@@ -336,6 +342,18 @@ void bridge_judge_queue(bridge_findings *f, const bridge_queue_use *use, const j
         judge_dead_lettering(f, use, queue);
         judge_safety(f, use, queue);
         bridge_judge_deletion(f, use, queue);
+}
+
+void bridge_judge_replicas(bridge_findings *f, const bridge_queue_use *use, const json_t *queue,
+                           const json_t *nodes)
+{
+        if (is_used(use) && json_array_size(nodes) > 1 && bridge_queue_is(queue, "quorum") &&
+            json_array_size(json_object_get(queue, "members")) == 1)
+                bridge_find(
+                        f, BRIDGE_RISK,
+                        "queue \"%s\": it has one replica in a cluster of %zu nodes, so the loss of one node loses "
+                        "its messages: add replicas with `rabbitmq-queues grow NODE all`",
+                        use->name, json_array_size(nodes));
 }
 
 void bridge_judge_nodes(bridge_findings *findings, const json_t *nodes)

@@ -182,6 +182,28 @@ TEST(delayed_retries_break_an_order)
         CHECK_INT(judge(&source, queue, 4, &t), 0);
         CHECK_INT(judge(&ordered, queue, 4, &t), 1);
         CHECK_TOLD(t, "with delayed-retry-type all, requeued events are overtaken");
+        CHECK_INT(judge(&(bridge_queue_use){.name = "dead", .held = true}, queue, 4, &t), 1);
+        CHECK_TOLD(t, "are hidden from the next command");
+}
+
+static unsigned judge_replicas(const bridge_queue_use *use, const char *members, const char *nodes)
+{
+        json_auto_t *queue =
+                json_pack("{s:s, s:o}", "type", "quorum", "members", json_loads(members, 0, NULL));
+        json_auto_t *cluster = json_loads(nodes, 0, NULL);
+        told t = {0};
+        bridge_findings findings = {.on_finding = on_finding, .arg = &t};
+
+        bridge_judge_replicas(&findings, use, queue, cluster);
+        return count(&findings);
+}
+
+TEST(one_replica_is_a_risk_only_in_a_cluster)
+{
+        CHECK_INT(judge_replicas(&source, "[\"a\"]", "[{}, {}, {}]"), 1);
+        CHECK_INT(judge_replicas(&source, "[\"a\"]", "[{}]"), 0);
+        CHECK_INT(judge_replicas(&source, "[\"a\", \"b\", \"c\"]", "[{}, {}, {}]"), 0);
+        CHECK_INT(judge_replicas(&(bridge_queue_use){.name = "foreign"}, "[\"a\"]", "[{}, {}, {}]"), 0);
 }
 
 TEST(a_consumer_timeout_that_is_too_short_is_wrong)

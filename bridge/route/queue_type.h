@@ -25,9 +25,11 @@ int bridge_probe_high_limit(cel_ctx *ctx, cel_transport *transport, const char *
 /* Does the route consume from RabbitMQ? Other brokers have only one type of queue. */
 bool bridge_route_has_rabbit(const bridge_route_config *route);
 
-/* Returns 1 if a queue of the route's source is a quorum queue, or will be declared as a quorum queue; otherwise 0.
+/* Returns 1 if a queue of the route's source is a quorum queue, or will be declared as a quorum queue; otherwise 0. A queue whose type
+ * the broker does not reveal is a finding.
  * Waits, Errors: likewise. */
-int bridge_source_is_quorum(cel_ctx *ctx, cel_transport *transport, const bridge_route_config *route);
+int bridge_source_is_quorum(cel_ctx *ctx, cel_transport *transport, const bridge_route_config *route,
+                            bridge_findings *findings);
 
 /* Returns the type for a new dead-letter or backlog queue of the route. BRIDGE_QUEUE_AUTO: the route needs no particular type.
  * Waits, Errors: likewise. */

@@ -272,6 +272,15 @@ def test_a_full_queue_is_republished(bus, tmp_path):
     assert sorted(numbers_in(bus, DEAD)) == list(range(1001))
 
 
+def test_a_dead_letter_stays_if_the_broker_rejects_its_copy(bus, tmp_path):
+    prepare(bus, 20, [letter(number) for number in range(4)])
+    bus.set_policy('full', f'^{DEAD}$', {'max-length': 2, 'overflow': 'reject-publish'})
+    done = run_program(*command_line(['dead-letters', 'list'], write_config(tmp_path, bus.url())))
+    poll(lambda: state(bus).message_count == 4, 'all dead letters')
+    assert sorted(numbers_in(bus, DEAD)) == list(range(4))
+    assert done.returncode == 1 and 'could not be republished' in done.stderr
+
+
 def test_where_keeps_the_events_of_a_backlog_queue_with_a_delivery_limit(bus, tmp_path):
     prepare(bus, HIGH, [letter(number) for number in range(5)], BACKLOG)
     bus.limit_deliveries(BACKLOG, 1)
@@ -297,6 +306,29 @@ def test_dead_letters_stay_if_their_source_queue_rejects_the_replay(bus, tmp_pat
     replayed, dead = numbers_in(bus, SOURCE), numbers_in(bus, DEAD)
     assert (totals['replayed'], totals['failed']) == (len(replayed), len(dead))
     assert dead and sorted(replayed + dead) == list(range(20))
+
+
+# --- Records ---
+
+REMOVALS = [['dead-letters', 'purge', '--yes'], ['replay', '--rate', '1000/s']]
+
+
+@pytest.mark.parametrize('words', REMOVALS, ids=['purge', 'replay'])
+def test_list_prints_each_removed_dead_letter(bus, tmp_path, words):
+    prepare(bus, 'classic', [letter(number) for number in range(9)])
+    *lines, totals = run(write_config(tmp_path, bus.url()), *words, '--status', 503, '--list')
+    assert sorted(line['idempotency_key'] for line in lines) == ['0', '3', '6'] and totals['others'] == 6
+    assert numbers_in(bus, DEAD) == [1, 2, 4, 5, 7, 8]
+
+
+@pytest.mark.parametrize('words', REMOVALS, ids=['purge', 'replay'])
+def test_a_list_that_cannot_be_written_stops_the_command(bus, tmp_path, words):
+    prepare(bus, 'classic', [letter(number) for number in range(300)])
+    with open('/dev/full', 'w', encoding='utf-8') as full:
+        running = process.spawn([program(), *command_line([*words, '--route', 'orders', '--list'], write_config(tmp_path, bus.url()))], stdout=full)
+        assert running.wait(PATIENCE_S) != 0
+    dead, replayed = numbers_in(bus, DEAD), numbers_in(bus, SOURCE)
+    assert sorted(dead + replayed) == list(range(300)) and len(replayed) <= AT_RISK
 
 
 # --- Order and memory ---
@@ -374,6 +406,14 @@ def test_fewer_dead_letters_than_were_counted_fail_the_command(bus, tmp_path, qu
         assert len(running.communicate(timeout=PATIENCE_S)[0].splitlines()) == 4 and running.returncode == 1
 
 
+@pytest.mark.long
+def test_a_command_fails_if_its_requeued_dead_letters_are_delayed(newest_bus, tmp_path):
+    prepare(newest_bus, HIGH, [letter(number) for number in range(30)])
+    newest_bus.set_policy('delay', f'^{DEAD}$', {'delayed-retry-type': 'all', 'delayed-retry-min': 600000})
+    done = run_program(*command_line(COMMANDS['export'], write_config(tmp_path, newest_bus.url())))
+    assert (done.returncode, len(done.stdout.splitlines())) == (1, 30) and '30 requeued messages are not ready again' in done.stderr
+
+
 # --- The type of the bridge's queues ---
 
 
@@ -407,3 +447,12 @@ def test_a_dead_letter_queue_of_the_default_type_quorum_gets_a_high_limit(bus, a
     start_bridge(bridge_config(bus.url(), route(api.url, 'orders', match=None, **{'from': {'queue': SOURCE}}))).ready()
     kind, _, arguments = declared(bus)[0][DEAD]
     assert (kind, arguments['x-delivery-limit']) == ('quorum', HIGH)
+
+
+@pytest.mark.parametrize('length, is_unknown', [(20, False), (200, True)])
+def test_a_source_of_unknown_type_is_reported(bus, api, start_bridge, length, is_unknown):
+    prepare(bus, HIGH, [], 'q' * length)
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, 'orders', match=None, **{'from': {'queue': 'q' * length}}))).ready()
+    assert bridge.drain() == 0
+    assert any('BRIDGE-QUEUE-TYPE' in str(line) for line in bridge.log.items()) == is_unknown
+    assert ('source queue is unknown' in run_program('bridge', 'doctor', bridge.config_path).stdout) == is_unknown
