@@ -263,7 +263,7 @@ TEST(a_verdict_that_there_is_not_is_refused_with_those_that_there_are)
 {
         static const bad_snippet snippets[] = {
                 {ROUTE("profile: native"),
-                 "f:4:10: \"profile\" is \"native\"; use default, knative, standard-webhooks, eventgrid or any-non-2xx\n"},
+                 "f:4:10: \"profile\" is \"native\"; use default, knative, standard-webhooks, eventgrid, any-non-2xx or never-reject\n"},
                 {ROUTE("status: {404: drop}"), "f:4:15: the verdict on status 404 is \"drop\"; use "
                                                "ok, retry, free, throttle, auth, "
                                                "reject or route\n"},

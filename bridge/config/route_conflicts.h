@@ -23,4 +23,7 @@ size_t bridge_rivals_next(const bridge_rivals *rivals, const bridge_route_config
 
 void bridge_rivals_fini(bridge_rivals *rivals);
 
+/* Warn of each queue that one route declares with arguments, and another route without them. */
+void bridge_judge_declarations(const bridge_config *config, bridge_findings *findings);
+
 #endif

@@ -123,6 +123,24 @@ TEST(every_profile_of_the_table_can_be_chosen)
         }
 }
 
+TEST(never_reject_equals_the_map_of_statuses_that_it_replaces)
+{
+        bridge_status_rule rules[] = {{300, 399, BRIDGE_RETRY},    {400, 499, BRIDGE_RETRY},
+                                      {500, 599, BRIDGE_RETRY},    {401, 401, BRIDGE_AUTH},
+                                      {429, 429, BRIDGE_THROTTLE}, {502, 504, BRIDGE_THROTTLE}};
+        const bridge_verdict_config map = {.rules = rules, .rules_n = N(rules)},
+                                    profile = {.profile = (char *)"never-reject"};
+
+        for (int status = 0; status <= 999; status++) {
+                bridge_verdict expected = bridge_verdict_of_status(&map, status),
+                               verdict = bridge_verdict_of_status(&profile, status);
+
+                CHECK_INT(verdict.class, expected.class);
+                CHECK_INT(verdict.attempts_max, expected.attempts_max);
+                CHECK(verdict.class != BRIDGE_REJECT && !verdict.for_good);
+        }
+}
+
 TEST(the_profile_default_is_the_defaults)
 {
         bridge_verdict_config config = {.profile = (char *)"default"};

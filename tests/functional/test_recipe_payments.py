@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """docs/guides/payments.md with a real RabbitMQ: whatever the API returns, no event is dead-lettered or overtaken."""
 
+import base64
 import contextlib
 import itertools
 import json
@@ -8,23 +9,40 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
-from parts import Admin, documented_config, poll
+from parts import Admin, documented_config, poll, process, run_program
 from parts.faults import FaultServer, Over
 
 PAGE = 'docs/guides/payments.md'
+BLOCKS = re.findall(r'```yaml\n(.*?)```', (Path(__file__).parents[2] / PAGE).read_text(), re.DOTALL)
+SECRET = b'secret' * 4
 DEAD = 'celadon.dead.payments'
 QUICK = '    backoff: {base: 1ms, cap: 1ms}\n    breaker: {open: 50ms, cap: 50ms}\n'
 
 
 def recipe(bus, server):
-    return documented_config(PAGE, bus.url(), server.url) + QUICK
+    query = re.search(r'\?(rabbit_qos_prefetch_count)=(\d+)', BLOCKS[0])
+    return documented_config(PAGE, {'payments': bus.url(**{query[1]: query[2]})}, server.url) + QUICK
+
+
+def with_webhooks(bus, server, tmp_path):
+    """The page's two blocks as one configuration."""
+    (tmp_path / 'webhooks').write_text(f'whsec_{base64.b64encode(SECRET).decode()}')
+    config, more = yaml.safe_load(recipe(bus, server)), yaml.safe_load(BLOCKS[1].replace('/etc/celadon', str(tmp_path)))
+    config['routes'] += more.pop('routes')
+    return config | more | {'transport': bus.url(), 'http': {'listen': f'127.0.0.1:{process.free_port()}'}}
 
 
 def pay(bus, account, *numbers):
     with bus.sender('amq.topic', 'payment.made') as send:
         for number in numbers:
             send(f'pay-{number}', json.dumps({'account': account, 'number': number}))
+
+
+def ready_in(bus):
+    with bus.channel() as channel:
+        return channel.queue_declare('payments', passive=True).message_count
 
 
 def number_of(request):
@@ -77,7 +95,7 @@ def test_no_response_dead_letters_an_event(bus, start_bridge):
 
 
 def test_an_operator_gets_past_a_blocking_event(bus, start_bridge):
-    skip = re.findall(r'```yaml\n(.*?)```', (Path(__file__).parents[2] / PAGE).read_text(), re.DOTALL)[1]
+    skip = BLOCKS[2]
     with FaultServer(answering(lambda number: 400 if number == 4711 else 200)) as server:
         config = recipe(bus, server).replace('order_block_max: 1m', 'order_block_max: 1ms')
         bridge = start_bridge(config, services=False).ready()
@@ -101,6 +119,31 @@ def test_an_event_without_an_account_is_dead_lettered_and_not_sent(bus, start_br
         pay(bus, 'known', 1)
         assert_delivered_in_order(bus, server, bridge, [1])
         assert [number_of(request) for request in server.requests.items()] == [1]
+
+
+def test_lowering_concurrency_during_an_outage_keeps_the_order(bus, start_bridge):
+    down = [True]
+    with FaultServer(answering(lambda _: 502 if down else 200)) as server:
+        config = recipe(bus, server)
+        lower = config + '    concurrency: 4\n'
+        bridge = start_bridge(config, services=False).ready()
+        pay(bus, 'one', *range(140))
+        poll(lambda: ready_in(bus) == 140 - 132, 'a full prefetch')
+        bridge.reload(lower)
+        bridge.wait_log('BRIDGE-ROUTE-ENDED')
+        server.requests.wait_for(len(server.requests) + 2)
+        assert bridge.drain() == 0
+        down.clear()
+        assert_delivered_in_order(bus, server, start_bridge(lower, services=False).ready(), list(range(140)))
+
+
+@pytest.mark.parametrize('declare', [False, True])
+def test_check_warns_if_the_webhook_route_declares_the_queue(bus, api, tmp_path, declare):
+    config = with_webhooks(bus, api, tmp_path)
+    config['routes'][1]['to']['declare'] = declare
+    (tmp_path / 'bridge.yaml').write_text(yaml.safe_dump(config))
+    done = run_program('bridge', 'check', str(tmp_path / 'bridge.yaml'))
+    assert done.returncode == 0 and ('declares queue "payments" differently' in done.stdout) == declare
 
 
 @contextlib.contextmanager

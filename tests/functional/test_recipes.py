@@ -205,6 +205,17 @@ def test_the_bridge_takes_the_place_of_a_listener_and_gives_it_back(cloud, api, 
         assert from_bridge == sorted(from_bridge)
 
 
+def test_an_event_that_keeps_failing_does_not_stall_the_listeners_route(cloud, api, start_bridge):
+    api.respond = lambda request: 500 if request.key == api.requests.get(0).key else 204
+    services = cloud(nova=NOVA, neutron=NEUTRON, cinder=CINDER)
+    config = configuration('docs/openstack/replace-a-listener.md', services, api).replace('order_block_max: 5m', 'order_block_max: 100ms')
+    start_bridge(config, services=False).ready()
+    services['nova'].begin()
+    letter, = services['nova'].vhost.take('celadon.dead.nova', 1)
+    assert letter.headers['x-celadon-reason'] == 'order_blocked'
+    api.answered.first(lambda request: request.status == 204)
+
+
 # --- docs/openstack/argo-events.md -------------------------------------------------------------------
 
 class Argo:
