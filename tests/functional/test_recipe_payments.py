@@ -3,15 +3,17 @@
 
 import base64
 import contextlib
+import hmac
 import itertools
 import json
 import re
+import time
 from pathlib import Path
 
 import pytest
 import yaml
 
-from parts import Admin, documented_config, poll, process, run_program
+from parts import Admin, Client, documented_config, poll, process, run_program
 from parts.faults import FaultServer, Over
 
 PAGE = 'docs/guides/payments.md'
@@ -38,6 +40,14 @@ def pay(bus, account, *numbers):
     with bus.sender('amq.topic', 'payment.made') as send:
         for number in numbers:
             send(f'pay-{number}', json.dumps({'account': account, 'number': number}))
+
+
+def send_webhook(config, account, number, secret=SECRET):
+    """Returns the response's status."""
+    name, now, body = f'pay-{number}', str(int(time.time())), json.dumps({'account': account, 'number': number})
+    signature = base64.b64encode(hmac.digest(secret, f'{name}.{now}.{body}'.encode(), 'sha256')).decode()
+    with contextlib.closing(Client(int(config['http']['listen'].rpartition(':')[2]))) as client:
+        return client.send('/payments', body, webhook_id=name, webhook_timestamp=now, webhook_signature=f'v1,{signature}')[0]
 
 
 def ready_in(bus):
@@ -135,6 +145,27 @@ def test_lowering_concurrency_during_an_outage_keeps_the_order(bus, start_bridge
         assert bridge.drain() == 0
         down.clear()
         assert_delivered_in_order(bus, server, start_bridge(lower, services=False).ready(), list(range(140)))
+
+
+def test_signed_webhooks_reach_the_ledger_in_order_through_an_outage_and_a_crash(bus, api, start_bridge, tmp_path):
+    def booked():
+        return list(dict.fromkeys((request.key, number_of(request)) for request in api.answered.items() if request.status == 200))
+
+    api.respond = lambda request: 400
+    config = with_webhooks(bus, api, tmp_path)
+    bridge = start_bridge(yaml.safe_dump(config), services=False).ready()
+    assert send_webhook(config, 0, 99, b'wrong') == 401
+    assert [send_webhook(config, number % 3, number) for number in range(15)] == [202] * 15
+    api.answered.wait_for(1)
+    bridge.kill()
+    bridge = start_bridge(yaml.safe_dump(config), services=False).ready()
+    api.respond = lambda request: 200
+    assert [send_webhook(config, number % 3, number) for number in range(15, 30)] == [202] * 15
+    poll(lambda: len(booked()) == 30, 'all payments')
+    assert bridge.drain() == 0
+    assert sorted(booked(), key=lambda entry: entry[1] % 3) == [(f'pay-{n}', n) for account in range(3) for n in range(account, 30, 3)]
+    assert {line.text.rpartition('key=')[2] for line in bridge.log.items() if line.id == 'BRIDGE-EVENT'} == {f'pay-{n}' for n in range(30)}
+    assert bus.queue(DEAD).ready == 0
 
 
 @pytest.mark.parametrize('declare', [False, True])
