@@ -10,6 +10,8 @@ from oracle import notification
 from parts import PATIENCE_S, Admin, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route
 from parts.rabbitmq import OWNER, Realm, Vhost
 
+RELEASES = {'0.3': '234d3ecf', '0.4': 'ace671d0'}
+
 
 def move_messages(old, new):
     """Move all messages of a virtual host, as a shovel does: each is in one of the two at any time."""
@@ -54,12 +56,12 @@ def test_the_bridge_goes_on_when_a_newer_broker_takes_the_place_of_an_old_one(br
 
 @pytest.mark.brokers
 @pytest.mark.long
-@pytest.mark.parametrize('is_upgrade', [True, False], ids=['upgrade', 'downgrade'])
-def test_events_in_every_kind_of_queue_survive_a_change_between_0_3_and_this_version(bus, api, start_bridge, is_upgrade):
+@pytest.mark.parametrize('before, after', [('0.4', 'this'), ('0.3', 'this'), ('this', '0.4')])
+def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, start_bridge, before, after):
     """One version fills the source, delay, due, overdue, backlog and dead-letter queues, and the other version empties them."""
-    first, second = (released_program(), program()) if is_upgrade else (program(), released_program())
+    first, second = (program() if version == 'this' else released_program(RELEASES[version]) for version in (before, after))
     with bus.channel() as channel:
-        for name in 'later-1', 'later-2', 'full', 'shared', 'rejected', 'waiting':
+        for name in 'later-1', 'later-2', 'full', 'shared', 'rejected', 'waiting', 'ordered':
             channel.queue_declare(name, durable=True, auto_delete=False, arguments={'x-queue-type': 'classic' if name == 'full' else 'quorum'})
 
     def own(name, queue=None):
@@ -77,12 +79,15 @@ def test_events_in_every_kind_of_queue_survive_a_change_between_0_3_and_this_ver
 
     expected = set()
     routes = own('later-1'), own('later-2'), own('full'), own('shared'), own('paused', 'shared'), own('rejected'), own('waiting')
+    routes += (own('ordered') | {'order': 'queue', 'on_block': 'stop', 'hold_max': '60s'},)
     config = bridge_config(bus.url(), *routes, park={'ladder': ['1s', '10s']}, admin={'listen': '127.0.0.1:0'})
     api.respond = lambda request: {'/shared': 200, '/rejected': 422}.get(request.path) or (503, {'Retry-After': '11' if 'later' in request.path else '2'})
     bridge = start_bridge(config, executable=first).ready()
     Admin(bridge).post('/routes/paused/pause')
     publish('shared', 20)
     expected |= {('/paused', key) for _, key in expected}
+    publish('ordered', 5)
+    api.answered.first(lambda request: request.path == '/ordered')
     publish('rejected')
     publish('full')
     api.answered.first(lambda request: request.path == '/full')
@@ -105,3 +110,4 @@ def test_events_in_every_kind_of_queue_survive_a_change_between_0_3_and_this_ver
     api.answered.wait_for_each(expected, lambda request: request.status == 200 and (request.path, request.key), 11 + PATIENCE_S)
     poll(lambda: not any(queue.ready for name, queue in bus.queues().items() if not name.startswith('celadon.try.')), 'empty queues')
     assert bridge.drain() == 0
+    assert [request.key for request in api.answered.items() if request.path == '/ordered' and request.status == 200] == [f'ordered-{n}' for n in range(5)]

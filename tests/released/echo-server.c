@@ -18,7 +18,7 @@
 static int echo(cel_ctx *ctx, cel_request *request)
 {
         (void)ctx;
-        return cel_request_reply(request, json_incref((json_t *)(uintptr_t)cel_request_arg(request, "msg")));
+        return cel_request_reply(request, cel_json_ref(cel_request_arg(request, "msg")));
 }
 
 static int wait_seconds(cel_ctx *ctx, cel_request *request)
@@ -30,8 +30,7 @@ static int wait_seconds(cel_ctx *ctx, cel_request *request)
         int r = cel_sleep_ms(ctx, (int64_t)(seconds * 1000));
         if (r < 0)
                 return r;
-        return cel_request_reply(request,
-                                 json_incref((json_t *)(uintptr_t)cel_request_arg(request, "seconds")));
+        return cel_request_reply(request, cel_json_ref(cel_request_arg(request, "seconds")));
 }
 
 static int fail(cel_ctx *ctx, cel_request *request)
