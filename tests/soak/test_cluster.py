@@ -35,7 +35,7 @@ def declare_sources(bus):
 
 
 def configuration(url, api, port, concurrency):
-    """Version 0.3 accepts this configuration too."""
+    """The last release accepts this configuration too."""
     inbound = [{'name': f'to-{name}', 'from': {'http': f'/{name}'}, 'to': {'queue': name, 'declare': False}} for name in ROUTES]
     outbound = [{'name': name, 'from': {'queue': name}, 'to': {'url': f'{api.url}/{name}', 'timeout': f'{10 + concurrency}s'}, 'concurrency': concurrency,
                  'hold_max': '2s', 'backoff': {'base': '200ms', 'cap': '3s'}, 'breaker': {'open': '1s', 'cap': '2s'}, **SETTINGS[name]} for name in ROUTES]
