@@ -302,6 +302,8 @@ static int declare_at_bus(cel_ctx *ctx, void *arg)
                       errands->driver->inspect_exchange(ctx, errands->bus, d->queue.exchange) ==
                               CEL_ENOTFOUND;
         int r = errands->driver->declare(ctx, errands->bus, &d->queue);
+        if (r == CEL_ECLOSED && !errands->closed) /* a closing listener has withdrawn an equal declaration */
+                r = errands->driver->declare(ctx, errands->bus, &d->queue);
         return r >= 0 && is_new ? cel_sleep_ms(ctx, BINDING_MS) : r;
 }
 

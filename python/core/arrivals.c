@@ -142,7 +142,7 @@ static int await_answer(cel_ctx *ctx, const arrival *a, place *p)
         return r < 0 ? r : cel_await(ctx, a->answered, NULL);
 }
 
-int arrivals_ask(cel_ctx *ctx, long number, inbox *in, const char *text, size_t n, place *p,
+int arrivals_ask(cel_ctx *ctx, long number, inbox *in, const char *text, size_t n, bool redelivered, place *p,
                  char **ret_result, char **ret_failure)
 {
         arrival *a = arrival_new(number, text, n);
@@ -155,6 +155,7 @@ int arrivals_ask(cel_ctx *ctx, long number, inbox *in, const char *text, size_t 
                         arrival_unref(a);
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         }
+        a->redelivered = redelivered;
         atomic_store(&a->refs, 2);
         if (in)
                 inbox_push(in, a);
@@ -302,6 +303,13 @@ PyObject *arrivals_fileno(PyObject *module, PyObject *unused)
                 queue.fd = eventfd(queue.first ? 1 : 0, EFD_CLOEXEC | EFD_NONBLOCK);
         pthread_mutex_unlock(&queue.mutex);
         return queue.fd < 0 ? PyErr_SetFromErrno(PyExc_OSError) : PyLong_FromLong(queue.fd);
+}
+
+PyObject *arrivals_is_redelivered(PyObject *module, PyObject *capsule)
+{
+        const arrival *a = PyCapsule_GetPointer(capsule, ARRIVAL);
+
+        return a ? PyBool_FromLong(a->redelivered) : NULL;
 }
 
 PyObject *arrivals_park(PyObject *module, PyObject *capsule)

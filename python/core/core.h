@@ -112,6 +112,7 @@ PyObject *port_take(PyObject *module, PyObject *capsule);
 typedef struct bus {
         _Atomic unsigned refs;
         cel_transport *transport; /* for the loop alone; NULL: it is closed */
+        struct server *listeners; /* for the loop alone; borrowed: the listeners that are opening or open */
 } bus;
 
 /* A reference to the one in a capsule; NULL: an exception is set. */
@@ -140,6 +141,7 @@ typedef struct arrival {
         cel_future *answered; /* a reference; NULL: there is nothing to answer */
         cel_future *parked;   /* a reference; complete once it needs no place; NULL: it always does */
         char *result, *failure;
+        bool redelivered;
         size_t n;
         char text[];
 } arrival;
@@ -169,7 +171,7 @@ struct place {
 /* Hand `text` to Python for the server `number`, by its inbox if it has one, and wait for the answer. Returns the task's result;
  * CEL_ECANCELED: Python has none. `p` is NULL if it cannot be parked.
  * Owns:   *ret_result and *ret_failure are yours, or NULL. */
-int arrivals_ask(cel_ctx *ctx, long number, inbox *in, const char *text, size_t n, place *p,
+int arrivals_ask(cel_ctx *ctx, long number, inbox *in, const char *text, size_t n, bool redelivered, place *p,
                  char **ret_result, char **ret_failure);
 
 /* Tell Python something of that server, behind all that came before: "busy" if its inbox needs one more thread, "" if nothing more
@@ -189,6 +191,7 @@ PyObject *arrivals_say(PyObject *module, PyObject *line);
 void arrivals_install(void);
 
 PyObject *arrivals_take(PyObject *module, PyObject *args);
+PyObject *arrivals_is_redelivered(PyObject *module, PyObject *capsule);
 PyObject *arrivals_park(PyObject *module, PyObject *capsule);
 PyObject *arrivals_fileno(PyObject *module, PyObject *unused);
 PyObject *arrivals_answer(PyObject *module, PyObject *args);

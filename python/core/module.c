@@ -56,6 +56,8 @@ static PyMethodDef functions[] = {
         {"close_inbox", inbox_close, METH_O, "Have nobody wait for an inbox any more."},
         {"take", arrivals_take, METH_VARARGS, "Wait for requests, notifications and log lines."},
         {"park", arrivals_park, METH_O, "Have the server begin another request instead of this one."},
+        {"is_redelivered", arrivals_is_redelivered, METH_O,
+         "Has the broker delivered this notification before?"},
         {"answer", arrivals_answer, METH_VARARGS, "Answer a request or a notification."},
         {"has_text_keys", module_has_text_keys, METH_O, "Have all dicts in a value only text for keys?"},
         {"pid", process_pid, METH_NOARGS, "The number of this process."},

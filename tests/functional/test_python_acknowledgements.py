@@ -6,12 +6,14 @@ import contextlib
 import gc
 import json
 import re
+import sys
+import threading
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from parts import poll
+from parts import PATIENCE_S, poll
 from parts.python_service import PythonService
 from test_python_aio import aio, in_a_loop, run_program
 from test_python_casts import until
@@ -24,18 +26,24 @@ HANGING = 3
 
 @pytest.mark.parametrize('way, acknowledged, exception, cancellation, kill', TABLE, ids=[row[0] for row in TABLE])
 def test_each_cell_of_the_table_in_the_manual(bus, way, acknowledged, exception, cancellation, kill):
-    """The ledger has the deliveries that each message must have before the kill. Afterwards RabbitMQ must have exactly the redelivered messages."""
+    """The ledger has the deliveries that each message must have before the kill. Afterwards RabbitMQ must have exactly the redelivered and the rejected messages."""
     async def send():
         async with aio.connect(bus.notifying_url()) as link:
             for text in ledger:
                 await (link.client('work').cast({}, 'work', text=text) if is_rpc else link.notifier('shop', topics=['work']).info({}, 'work', text))
 
+    def take_texts(queue):
+        messages = [json.loads(json.loads(message.body)['oslo.message']) for message in bus.empty(queue)]
+        return sorted(message['args']['text'] if is_rpc else message['payload'] for message in messages)
+
     is_rpc = 'server' in way
     queue = 'work' if is_rpc else 'work.info'
-    deliveries = {'requeued': 2, 'discarded': 1}
+    deliveries = {'requeued': 2, 'requeued once dropped': 2, 'discarded': 1, 'rejected': 1}
     fates = {'succeed': 1, 'raise': deliveries[exception], 'cancel': deliveries[cancellation], 'hang': 1}
     ledger = Counter({f'{fate} {number}': count for number in range(HANGING) for fate, count in fates.items()})
     unacknowledged = 0 if acknowledged == 'before the handler' else HANGING
+    bus.bind_queue('dead', 'dead', ['#'])
+    bus.set_policy('dead', '^work', {'dead-letter-exchange': 'dead'})
     with contextlib.closing(PythonService('python_consumer.py', bus.notifying_url(), way)) as worker:
         assert worker.said.get(0) == 'ready'
         asyncio.run(send())
@@ -43,9 +51,10 @@ def test_each_cell_of_the_table_in_the_manual(bus, way, acknowledged, exception,
         poll(lambda: bus.queue(queue)[:2] == (0, unacknowledged), 'the acknowledgements')
     assert Counter(worker.said.items(1)) == ledger
     poll(lambda: bus.queue(queue)[1:3] == (0, 0), 'the end of the consumer')
-    left = [json.loads(json.loads(message.body)['oslo.message']) for message in bus.empty(queue)]
-    assert sorted(message['args']['text'] if is_rpc else message['payload'] for message in left) == {
-        'redelivered': [text for text in ledger if text.startswith('hang')], 'lost': []}[kill]
+    assert take_texts(queue) == {'redelivered': [text for text in ledger if text.startswith('hang')], 'lost': []}[kill]
+    rejected = [text for text in ledger if text.startswith('raise') and exception == 'rejected']
+    poll(lambda: bus.queue('dead').ready >= len(rejected), 'the dead letters')
+    assert take_texts('dead') == rejected
 
 
 @pytest.fixture
@@ -247,6 +256,111 @@ async def test_process_raises_the_exception_again_and_respects_an_explicit_settl
                 event.acknowledge()
                 raise KeyError
         assert (await remaining(bus), caplog.messages) == ([], [])
+
+
+@in_a_loop
+async def test_an_event_whose_task_is_cancelled_inside_process_is_requeued(url):
+    async def handle(event):
+        async with event.process():
+            asyncio.current_task().cancel()
+            await asyncio.Event().wait()
+
+    async with aio.connect(url) as bus:
+        async with bus.notifications(auto_ack=False) as events:
+            await send(bus, 7)
+            await asyncio.wait([asyncio.create_task(handle(await first(events)))])
+        assert await remaining(bus) == [7]
+
+
+@in_a_loop
+async def test_a_requeued_event_is_redelivered_and_a_rejected_event_is_dead_lettered(bus, caplog):
+    await asyncio.to_thread(bus.bind_queue, 'dead', 'dead', ['#'])
+    await asyncio.to_thread(bus.set_policy, 'dead', '^notifications', {'dead-letter-exchange': 'dead'})
+    async with aio.connect(bus.notifying_url()) as link, link.notifications(priorities=['info'], auto_ack=False) as events:
+        await send(link, 'requeued, then failed', 'rejected')
+        one, other = await first(events), await first(events)
+        one.requeue()
+        again = await first(events)
+        assert (one.redelivered, other.redelivered, again.redelivered) == (False, False, True)
+        with pytest.raises(KeyError), again.process():
+            raise KeyError
+        with other.process(requeue=True):
+            other.reject()
+        other.acknowledge()
+    dead = await asyncio.to_thread(bus.take, 'dead', 2)
+    assert sorted(json.loads(json.loads(message.body)['oslo.message'])['payload'] for message in dead) == ['rejected', 'requeued, then failed']
+    assert 'cannot be acknowledged: it was already rejected by the program' in caplog.text
+
+
+@pytest.mark.parametrize('starts_first', [False, True])
+@in_a_loop
+async def test_process_with_an_automatic_acknowledgement_warns_once(url, caplog, starts_first):
+    async def handle(event):
+        async with event.process(requeue=True):
+            await may_end.wait()
+
+    tasks, may_end = [], asyncio.Event()
+    async with aio.connect(url) as bus, bus.notifications() as events:
+        await send(bus, *range(4))
+        async for event in events:
+            tasks.append(asyncio.create_task(handle(event)))
+            if starts_first:
+                await asyncio.sleep(0)
+            if len(tasks) == 4:
+                break
+        may_end.set()
+        await asyncio.gather(*tasks)
+    assert ['Pass auto_ack=False' in message for message in caplog.messages] == [True]
+
+
+@in_a_loop
+async def test_closing_waits_for_a_process_block_in_a_thread(url, monkeypatch, caplog):
+    def handle(event):
+        with event.process(requeue=True):
+            started.set()
+            may_end.wait(PATIENCE_S)
+
+    monkeypatch.setattr(aio._loops, 'PATIENCE_S', 0.01)
+    started, may_end = threading.Event(), threading.Event()
+    async with aio.connect(url) as bus:
+        events = await bus.notifications(auto_ack=False).__aenter__()
+        await send(bus, 7)
+        handling = asyncio.create_task(asyncio.to_thread(handle, await first(events)))
+        await until(started.is_set)
+        closing = asyncio.create_task(events.close())
+        await until(lambda: 'a listener is draining' in caplog.text or closing.done())
+        may_end.set()
+        await asyncio.gather(handling, closing)
+        assert await remaining(bus) == []
+
+
+@in_a_loop
+async def test_a_thread_can_close_the_listener_inside_its_process_block(url):
+    def handle(event, loop):
+        with event.process():
+            asyncio.run_coroutine_threadsafe(events.close(), loop).result(PATIENCE_S)
+
+    async with aio.connect(url) as bus:
+        async with bus.notifications(auto_ack=False) as events:
+            await send(bus, 7)
+            await asyncio.to_thread(handle, await first(events), asyncio.get_running_loop())
+        assert await remaining(bus) == [7]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason='needs Task.cancelling()')
+@in_a_loop
+async def test_with_ack_late_a_method_that_awaits_a_cancelled_task_has_failed(url):
+    class Worker:
+        async def work(self, ctxt):
+            runs.append(asyncio.create_task(asyncio.Event().wait()))
+            runs[-1].cancel()
+            await runs[-1]
+
+    runs = []
+    async with aio.connect(url) as bus, bus.server('t', 's', [Worker()], ack_late=True):
+        with pytest.raises(aio.RemoteError) as raised:
+            await bus.client('t').call({}, 'work')
+    assert (raised.value.exc_type, len(runs)) == ('CancelledError', 1)
 
 
 @in_a_loop

@@ -104,3 +104,12 @@ def test_a_driver_of_notifications_is_heeded_or_named(configure, caplog, drivers
 
     assert asyncio.run(hear()) == ['a'] * sent + ['last']
     assert [record.getMessage() for record in caplog.records if record.name == 'celadon'] == told
+
+
+@pytest.mark.parametrize('kind', ['metrics', 'tracing'])
+def test_enabled_metrics_and_tracing_are_named_as_ignored(configure, caplog, kind):
+    pytest.importorskip(f'oslo_messaging._{kind}')
+    aio.connect('memory://', conf=configure(f'[oslo_messaging_{kind}]\n{kind}_enabled = false\n'))
+    assert caplog.messages == []
+    aio.connect('memory://', conf=configure(f'[oslo_messaging_{kind}]\n{kind}_enabled = true\n'))
+    assert f'options of [oslo_messaging_{kind}] that are ignored: {kind}_enabled' in caplog.text

@@ -232,7 +232,7 @@ def test_an_event_that_cannot_be_read_is_skipped_with_a_word(loop, bus, caplog):
                 return event.event_type
 
     assert loop.run(asyncio.wait_for(listen(), PATIENCE_S)) == 'next'
-    assert 'an event is discarded, because it cannot be read: {' in caplog.text
+    assert 'an event is rejected, because it cannot be read: {' in caplog.text
 
 
 class Closing:
