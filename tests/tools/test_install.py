@@ -92,6 +92,11 @@ def test_man_and_shells_know_the_program(installed):
     assert {'alerts.yaml', 'dashboard.json', 'TROUBLESHOOTING.md'} <= names
 
 
+def test_the_sources_of_the_tutorial_are_installed(installed):
+    examples, = installed[0].rglob('doc/celadon/examples/programming')
+    assert sorted(path.name for path in examples.glob('*.c')) == sorted(path.name for path in (ROOT / 'examples/programming').glob('*.c'))
+
+
 def test_every_link_of_the_installed_manual_and_alert_rules_has_a_target(installed):
     manual, = installed[0].rglob('doc/celadon/manual')
     alerts, = installed[0].rglob('alerts.yaml')
