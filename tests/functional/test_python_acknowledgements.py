@@ -26,7 +26,7 @@ HANGING = 3
 
 @pytest.mark.parametrize('way, acknowledged, exception, cancellation, kill', TABLE, ids=[row[0] for row in TABLE])
 def test_each_cell_of_the_table_in_the_manual(bus, way, acknowledged, exception, cancellation, kill):
-    """The ledger has the deliveries that each message must have before the kill. Afterwards RabbitMQ must have exactly the redelivered and the rejected messages."""
+    """The ledger has the deliveries that each message must have before the kill. Afterwards RabbitMQ has only the redelivered and rejected messages."""
     async def send():
         async with aio.connect(bus.notifying_url()) as link:
             for text in ledger:
