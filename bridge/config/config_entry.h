@@ -42,18 +42,6 @@ bool bridge_entry_path_fits(const bridge_entry_path *route, const bridge_entry_p
 const char *bridge_entry_path_get(const bridge_entry_path *route, const bridge_entry_path *path,
                                   const char *name);
 
-/* --- Placeholders: values of the request in a template ------------------------------------------ */
-
-typedef struct bridge_placeholder {
-        bridge_field_kind kind; /* PATH, QUERY, HEADER, JSON, EVENT_TYPE, MESSAGE_ID or BODY_HASH */
-        char argument[BRIDGE_PLACE_BYTES];      /* NAME or /POINTER */
-        char default_value[BRIDGE_PLACE_BYTES]; /* from |default:"TEXT"; otherwise "" */
-        bool has_default;
-} bridge_placeholder;
-
-/* Parse the text between a placeholder's braces. Returns false if the syntax is wrong. The argument is not checked. */
-bool bridge_placeholder_parse(const char *text, bridge_placeholder *ret_placeholder);
-
 /* --- A route -------------------------------------------------------------------------------------- */
 
 typedef struct bridge_split_config {
@@ -102,7 +90,7 @@ typedef struct bridge_entry_config {
         char *queue;       /* owned; the destination is `queue` or `exchange` */
         char *exchange;    /* owned */
         bool declares;     /* the bridge declares `queue` if the queue does not exist */
-        char *routing_key; /* owned; a template, see text.h */
+        char *routing_key; /* owned; a template */
         char *event_type;  /* owned; NULL unless the route sends notifications to `exchange` */
         char *topic, *priority, *publisher_id; /* owned; of those notifications */
         struct {
@@ -116,6 +104,11 @@ typedef struct bridge_entry_config {
         size_t headers_n;
         char *properties[BRIDGE_PROPERTIES_N]; /* owned; templates; NULL: not set */
         bool has_properties;
+        struct {
+                bridge_template *key;                /* `routing_key`, `event_type` or `rpc.server` */
+                bridge_template *method, *id, *type; /* `rpc.method`, `signature.id` and `signature.type` */
+                bridge_template **headers, *properties[BRIDGE_PROPERTIES_N];
+        } templates; /* owned; those settings, parsed; NULL: not set */
         char *response,
                 *response_type; /* owned; the fixed body of a success response; NULL: JSON with the id */
         bool reply;             /* request/reply: the reply becomes the response */

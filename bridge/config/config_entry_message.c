@@ -85,9 +85,10 @@ const bridge_schema_section bridge_response_section = BRIDGE_SECTION("in \"respo
 /* --- Checks across keys ----------------------------------------------------------------------- */
 
 /* Consumers discard a message whose id they have seen, so an id must not be the same for different events. `node` may be NULL. */
-static void check_id(bridge_decoder *d, const bridge_yaml_node *node, bool is_of_element)
+static void check_id(bridge_decoder *d, const bridge_yaml_node *node, const bridge_template *id,
+                     bool is_of_element)
 {
-        if (node && !strchr(node->text, '{'))
+        if (node && bridge_template_is_literal(id))
                 bridge_report_node(d->report, node,
                                    "\"%s\" has no placeholder, so all events would have the "
                                    "same id; use \"{headers.NAME}\" or \"{json:/POINTER}\"",
@@ -143,8 +144,9 @@ void bridge_check_entry_message(bridge_decoder *d, const bridge_entry_config *en
         const bridge_yaml_node *to = bridge_yaml_get(node, "to"),
                                *http = bridge_yaml_get(bridge_yaml_get(node, "from"), "http");
 
-        check_id(d, bridge_yaml_get(bridge_yaml_get(http, "signature"), "id"), false);
-        check_id(d, bridge_yaml_get(bridge_yaml_get(to, "properties"), "message_id"), entry->split.is_on);
+        check_id(d, bridge_yaml_get(bridge_yaml_get(http, "signature"), "id"), entry->templates.id, false);
+        check_id(d, bridge_yaml_get(bridge_yaml_get(to, "properties"), "message_id"),
+                 entry->templates.properties[BRIDGE_PROPERTY_MESSAGE_ID], entry->split.is_on);
         if (bridge_entry_is_call(entry))
                 check_call(d, entry, node, http);
         else if (entry->response && *entry->response && (entry->status == 204 || entry->status == 205))

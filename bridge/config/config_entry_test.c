@@ -210,16 +210,15 @@ TEST(settings_that_would_leak_a_secret_or_lose_events_are_errors)
 
 TEST(a_wrong_placeholder_is_reported_with_the_valid_placeholders)
 {
-        static const char *const wrong[] = {"{type}",    "{event_types}",   "{json:a}",
-                                            "{json:}",   "{json:/a|lower}", "{json:/a|default:\"x}",
-                                            "{headers.}"};
+        static const char *const wrong[] = {"{type}",        "{event_types}", "{json:a}",
+                                            "{routing_key}", "{form.}",       "{headers.}"};
         char lines[2048], route[256];
 
         for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
                 snprintf(route, sizeof(route),
                          "- {name: a, from: {http: /a}, to: {exchange: e, routing_key: '%s'}}\n", wrong[i]);
                 CHECK(!parse(route, lines));
-                CHECK(strstr(lines, wrong[i]) &&
+                CHECK(strstr(lines, "f:4:") &&
                       strstr(lines, ", {event_type}, {message_id}, {json:/POINTER}, "));
         }
 }

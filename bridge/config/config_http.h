@@ -4,6 +4,7 @@
 #ifndef CELADON_BRIDGE_CONFIG_HTTP_H
 #define CELADON_BRIDGE_CONFIG_HTTP_H
 
+#include "bridge/event/field.h"
 #include "bridge/text/findings.h"
 #include "bridge/yaml/schema.h"
 
@@ -30,6 +31,8 @@ typedef struct bridge_signature_scheme {
         char *signed_as; /* owned; a template with {time} and {headers.NAME}; ends with {body} */
         char *time; /* owned; the timestamp's header, or its prefix in `header`, such as "t="; NULL: none */
         char *id, *type; /* owned; templates for the event's id and type; NULL: not set */
+        const bridge_field *id_field,
+                *type_field; /* static; where a built-in scheme has the id and the type */
 } bridge_signature_scheme;
 
 typedef struct bridge_guard_config {

@@ -6,51 +6,8 @@
 #include "bridge/event/redact_context.h"
 #include "bridge/yaml/checks.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
-
-bool bridge_placeholder_parse(const char *text, bridge_placeholder *ret_placeholder)
-{
-        static const struct {
-                const char *name;
-                bridge_field_kind kind;
-                bool has_argument;
-        } kinds[] = {
-                {"path.", BRIDGE_FIELD_PATH, true},
-                {"headers.", BRIDGE_FIELD_HEADER, true},
-                {"json:", BRIDGE_FIELD_JSON, true},
-                {"query.", BRIDGE_FIELD_QUERY, true},
-                {"event_type", BRIDGE_FIELD_EVENT_TYPE, false},
-                {"message_id", BRIDGE_FIELD_MESSAGE_ID, false},
-                {"body_hash", BRIDGE_FIELD_BODY_HASH, false},
-        };
-        static const char filter[] = "|default:\"";
-        size_t n = strcspn(text, "|");
-
-        *ret_placeholder = (bridge_placeholder){.has_default = text[n] != '\0'};
-        if (text[n]) {
-                if (strncmp(text + n, filter, strlen(filter)) != 0)
-                        return false;
-                const char *value = text + n + strlen(filter);
-                size_t value_n = strcspn(value, "\"\\{");
-
-                if (strcmp(value + value_n, "\"") != 0)
-                        return false;
-                snprintf(ret_placeholder->default_value, BRIDGE_PLACE_BYTES, "%.*s", (int)value_n, value);
-        }
-        for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-                size_t name_n = strlen(kinds[i].name);
-
-                if (strncmp(text, kinds[i].name, name_n) != 0)
-                        continue;
-                ret_placeholder->kind = kinds[i].kind;
-                snprintf(ret_placeholder->argument, BRIDGE_PLACE_BYTES, "%.*s", (int)(n - name_n),
-                         text + name_n);
-                return (n > name_n) == kinds[i].has_argument;
-        }
-        return false;
-}
 
 /* Which fields a setting may read. Each set includes the previous sets. */
 typedef enum allowed_fields { PATH_ONLY, REQUEST_VALUES, ID_AND_TYPE_TOO, BODY_TOO } allowed_fields;
@@ -62,11 +19,20 @@ typedef struct field_check {
 } field_check;
 
 /* A signature does not count as a credential: it is valid only for its body, and a consumer may want to verify it. */
+static bool sounds_secret(const char *name)
+{
+        return bridge_is_secret(name, strlen(name)) && !strcasestr(name, "signature") &&
+               !strcasestr(name, "hmac");
+}
+
 static bool is_credential(const bridge_guard_config *guard, bridge_guard_kind carrier, const char *name)
 {
-        return (guard->kind == carrier && guard->name && strcasecmp(guard->name, name) == 0) ||
-               (bridge_is_secret(name, strlen(name)) && !strcasestr(name, "signature") &&
-                !strcasestr(name, "hmac"));
+        if (guard->kind == carrier && guard->name && strcasecmp(guard->name, name) == 0)
+                return true;
+        if (carrier == BRIDGE_GUARD_QUERY)
+                return sounds_secret(name);
+        return strcasecmp(name, "Authorization") == 0 || strcasecmp(name, "Proxy-Authorization") == 0 ||
+               strcasecmp(name, "Cookie") == 0;
 }
 
 /* `name` is that of a header, a path segment or a query parameter. */
@@ -88,57 +54,64 @@ static bool allow_field(const field_check *check, bridge_field_kind kind, const 
                 return check->allowed >= ID_AND_TYPE_TOO;
         if (kind == BRIDGE_FIELD_BODY || kind == BRIDGE_FIELD_ROUTE)
                 return check->allowed == BODY_TOO;
-        return kind == BRIDGE_FIELD_JSON || kind == BRIDGE_FIELD_BODY_HASH;
+        return kind == BRIDGE_FIELD_JSON || kind == BRIDGE_FIELD_FORM || kind == BRIDGE_FIELD_BODY_HASH;
 }
 
 /* --- Templates of keys, headers and properties ------------------------------------------------ */
 
-static bool is_pointer(bridge_decoder *d, const char *text)
+/* PayPal-Auth-Algo is not a credential, but X-Auth-Token is. Only the route's author can tell. */
+static void warn_if_secret(const field_check *check, const bridge_field *field, const bridge_yaml_node *node)
 {
-        bridge_pointer pointer;
-        const char *why;
-        int r = bridge_pointer_parse(text, strlen(text), &pointer, &why);
-
-        if (r >= 0)
-                bridge_pointer_fini(&pointer);
-        d->out_of_memory |= r == CEL_ENOMEM;
-        return r != CEL_EINVAL;
-}
-
-/* A bridge_place_fn that returns "" for a valid placeholder. */
-static const char *check_placeholder(const char *name, void *arg)
-{
-        const field_check *check = arg;
-        bridge_placeholder p;
-
-        if (!bridge_placeholder_parse(name, &p) || !allow_field(check, p.kind, p.argument))
-                return NULL;
-        return p.kind != BRIDGE_FIELD_JSON || is_pointer(check->decoder, p.argument) ? "" : NULL;
+        if (field->kind == BRIDGE_FIELD_HEADER && sounds_secret(field->header))
+                bridge_warn_node(
+                        check->decoder, node,
+                        "route \"%s\" copies the header %s into its messages, and the name suggests a credential; remove the placeholder if consumers must not read the value",
+                        check->entry->name, field->header);
 }
 
 /* `node` may be NULL. */
-static void check_template(field_check *check, const bridge_yaml_node *node)
+static void read_template(const field_check *check, const bridge_yaml_node *node, bridge_template **target)
 {
-        bridge_text unused = {.bytes_max = SIZE_MAX / 2};
-        char name[BRIDGE_PLACE_BYTES];
+        const bridge_field *field;
 
-        if (node && !bridge_places_put(&unused, node->text, check_placeholder, check, name))
-                bridge_report_node(
-                        check->decoder->report, node,
-                        "the placeholder {%s} is not available here; use {path.NAME} for a {NAME} in the route's path%s%s",
-                        name, check->allowed == ID_AND_TYPE_TOO ? ", {event_type}, {message_id}" : "",
-                        check->allowed == PATH_ONLY
-                                ? ""
-                                : ", {json:/POINTER}, {body_hash}, or {query.NAME} or {headers.NAME} for a value that is not a secret");
-        check->decoder->out_of_memory |= unused.error == CEL_ENOMEM;
-        bridge_text_fini(&unused);
+        if (!node)
+                return;
+        bridge_read_template(check->decoder, node, BRIDGE_TEMPLATE_REQUEST,
+                             bridge_quote(node->key->text).text, target);
+        for (size_t at = 0; *target && (field = bridge_template_next_field(*target, &at));) {
+                if (!allow_field(check, field->kind, field->header)) {
+                        bridge_report_node(
+                                check->decoder->report, node,
+                                "the placeholder {%s} is not available here; use {path.NAME} for a {NAME} in the route's path%s%s",
+                                bridge_template_last_source(*target, at),
+                                check->allowed == ID_AND_TYPE_TOO ? ", {event_type}, {message_id}" : "",
+                                check->allowed == PATH_ONLY
+                                        ? ""
+                                        : ", {json:/POINTER}, {form.NAME}, {body_hash}, or {query.NAME} or {headers.NAME} for a value that is not a secret");
+                        return;
+                }
+                warn_if_secret(check, field, node);
+        }
 }
 
-/* `map` may be NULL. */
-static void check_templates(field_check *check, const bridge_yaml_node *map)
+static void read_message_templates(const field_check *check, const bridge_yaml_node *to)
 {
-        for (const bridge_yaml_node *child = map ? map->first : NULL; child; child = child->next)
-                check_template(check, child);
+        const bridge_yaml_node *headers = bridge_yaml_get(to, "headers"),
+                               *properties = bridge_yaml_get(to, "properties");
+        bridge_entry_config *entry = check->entry;
+
+        read_template(check, bridge_yaml_get(bridge_yaml_get(to, "notifications"), "event_type"),
+                      &entry->templates.key);
+        read_template(check, bridge_yaml_get(to, "routing_key"), &entry->templates.key);
+        if (entry->headers_n > 0)
+                entry->templates.headers =
+                        bridge_new(check->decoder, entry->headers_n, sizeof(bridge_template *));
+        for (size_t i = 0; entry->templates.headers && i < entry->headers_n; i++)
+                read_template(check, bridge_yaml_get(headers, entry->headers[i].name),
+                              &entry->templates.headers[i]);
+        for (bridge_property i = 0; i < BRIDGE_PROPERTIES_N; i++)
+                read_template(check, bridge_yaml_get(properties, bridge_property_name(i)),
+                              &entry->templates.properties[i]);
 }
 
 /* --- Conditions and transforms ---------------------------------------------------------------- */
@@ -150,7 +123,7 @@ static void check_field(const field_check *check, const bridge_field *field, con
                 bridge_report_node(
                         check->decoder->report, node,
                         "%s reads a field that an inbound route does not have; use path.NAME for a {NAME} in the route's path, "
-                        "event_type, message_id, route, json:/POINTER, body, body_hash, or query.NAME or headers.NAME for a value that is not a secret",
+                        "event_type, message_id, route, json:/POINTER, form.NAME, body, body_hash, or query.NAME or headers.NAME for a value that is not a secret",
                         bridge_quote(node->text).text);
 }
 
@@ -161,8 +134,11 @@ static void check_new_value(const field_check *check, const bridge_new_value *va
         const bridge_new_value *item = value->items;
         const bridge_field *field;
 
-        for (size_t at = 0; value->text && (field = bridge_template_next_field(value->text, &at));)
+        for (size_t at = 0; value->text && (field = bridge_template_next_field(value->text, &at));) {
                 check_field(check, field, node);
+                if (allow_field(check, field->kind, field->header))
+                        warn_if_secret(check, field, node);
+        }
         for (const bridge_yaml_node *child = node->first; child; child = child->next)
                 check_new_value(check, item++, child);
 }
@@ -178,18 +154,15 @@ void bridge_check_entry_fields(bridge_decoder *d, bridge_entry_config *entry, co
 
         entry->reads_query = entry->guard.kind == BRIDGE_GUARD_QUERY;
         entry->reads_body = bridge_entry_wants_json(entry) || entry->split.is_on || entry->has_transform;
-        check_template(&check, bridge_yaml_get(rpc, "method"));
-        check_template(&check, bridge_yaml_get(rpc, "server"));
+        read_template(&check, bridge_yaml_get(rpc, "method"), &entry->templates.method);
+        read_template(&check, bridge_yaml_get(rpc, "server"), &entry->templates.key);
 
         check.allowed = REQUEST_VALUES;
-        check_template(&check, bridge_yaml_get(signature, "id"));
-        check_template(&check, bridge_yaml_get(signature, "type"));
+        read_template(&check, bridge_yaml_get(signature, "id"), &entry->templates.id);
+        read_template(&check, bridge_yaml_get(signature, "type"), &entry->templates.type);
 
         check.allowed = ID_AND_TYPE_TOO;
-        check_template(&check, bridge_yaml_get(bridge_yaml_get(to, "notifications"), "event_type"));
-        check_template(&check, bridge_yaml_get(to, "routing_key"));
-        check_templates(&check, bridge_yaml_get(to, "headers"));
-        check_templates(&check, bridge_yaml_get(to, "properties"));
+        read_message_templates(&check, to);
 
         check.allowed = BODY_TOO;
         const bridge_yaml_node *item = match ? match->first : NULL;

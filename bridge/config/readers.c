@@ -58,7 +58,8 @@ void bridge_read_template(bridge_decoder *d, const bridge_yaml_node *node, bridg
         if (r < 0)
                 return;
         const bridge_field *field; /* bridge_check_entry_fields() checks the fields of inbound routes */
-        for (size_t at = 0; !d->is_inbound && (field = bridge_template_next_field(t, &at));)
+        for (size_t at = 0; !d->is_inbound && kind != BRIDGE_TEMPLATE_REQUEST &&
+                            (field = bridge_template_next_field(t, &at));)
                 if (field->kind >= BRIDGE_FIELD_PATH)
                         bridge_report_node(d->report, node, "%s: " BRIDGE_FIELD_ONLY_INBOUND, what);
         *target = bridge_own(d, t, free_template);

@@ -95,6 +95,8 @@ int bridge_field_parse(const char *text, size_t n, bridge_field *ret_field, char
                 return parse_named(BRIDGE_FIELD_PATH, text + 5, n - 5, ret_field, why, why_bytes);
         if (begins_with(text, n, "query."))
                 return parse_named(BRIDGE_FIELD_QUERY, text + 6, n - 6, ret_field, why, why_bytes);
+        if (begins_with(text, n, "form."))
+                return parse_named(BRIDGE_FIELD_FORM, text + 5, n - 5, ret_field, why, why_bytes);
         if (n == strlen("body_hash") && begins_with(text, n, "body_hash")) {
                 *ret_field = (bridge_field){.kind = BRIDGE_FIELD_BODY_HASH};
                 return 0;
@@ -153,9 +155,8 @@ static const char *name_value(const bridge_field *field, const bridge_event *eve
         case BRIDGE_FIELD_HEADER:
         case BRIDGE_FIELD_PATH:
         case BRIDGE_FIELD_QUERY:
+        case BRIDGE_FIELD_FORM:
         case BRIDGE_FIELD_BODY_HASH:
-                return event->request ? event->request->find(event->request, field->kind, field->header)
-                                      : NULL;
         case BRIDGE_FIELD_BODY:
         case BRIDGE_FIELD_JSON:
                 break;
@@ -309,7 +310,9 @@ int bridge_field_get(const bridge_field *field, const bridge_event *event, bridg
                 r = bridge_event_find(event, &field->pointer, ret_value);
                 if (r >= 0 && !ret_value->json.kind && event->message && event->message->is_notification)
                         r = get_enclosed(&field->pointer, event, ret_value);
-        } else if (field->kind == BRIDGE_FIELD_HEADER && !event->request) {
+        } else if (event->request && field->kind >= BRIDGE_FIELD_NAMES_N) {
+                r = event->request->get(event->request->in, field, ret_value);
+        } else if (field->kind == BRIDGE_FIELD_HEADER) {
                 r = get_header(event->notification->raw->headers, field->header, ret_value);
         } else if (field->kind == BRIDGE_FIELD_BODY) {
                 ret_value->text = bridge_event_text(event, &ret_value->bytes);

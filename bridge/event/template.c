@@ -276,6 +276,69 @@ int bridge_template_render(const bridge_template *t, const bridge_event *event, 
         return r;
 }
 
+/* --- Filling in from an inbound request ------------------------------------------------------- */
+
+static bool has_filter(const part *p, filter_kind kind)
+{
+        for (size_t i = 0; i < p->filters_n; i++)
+                if (p->filters[i].kind == kind)
+                        return true;
+        return false;
+}
+
+/* Event types are dotted names, such as "invoice.paid". At the end of a routing key they displace no other word. */
+static bool may_have_dots(const bridge_template *t, const part *p)
+{
+        const part *last = &t->parts[t->parts_n - 1];
+
+        return p->field.kind == BRIDGE_FIELD_EVENT_TYPE && last->is_place &&
+               strcmp(last->source, p->source) == 0;
+}
+
+static void put_request_value(const bridge_template *t, const part *p, const bridge_value *value,
+                              bridge_text *out, bridge_render_notes *notes)
+{
+        bridge_field_kind kind = p->field.kind;
+        flow f = value->text || has_filter(p, FILTER_JSON) ? flow_of(value, NULL) : (flow){0};
+        bool is_from_client = f.bytes > 0 || (f.json && !f.text); /* and not a default */
+        int r = put_filtered(p, BRIDGE_TEMPLATE_DATA, &f, out);
+
+        if (r == CEL_EINVAL)
+                notes->missing = notes->required = p->source;
+        else if (r == CEL_ENOSUPPORT || (f.bytes == 0 && !is_from_client && !has_filter(p, FILTER_DEFAULT)))
+                notes->missing = p->source;
+        else if (r < 0)
+                out->error = r;
+        if (is_from_client && f.bytes > 0) {
+                if (memchr(f.text, '.', f.bytes) && !may_have_dots(t, p))
+                        notes->dotted = p->source;
+                if (kind == BRIDGE_FIELD_JSON || kind == BRIDGE_FIELD_QUERY || kind == BRIDGE_FIELD_FORM)
+                        notes->has_control |= bridge_has_control(f.text, f.bytes);
+        }
+        bridge_text_fini(&f.made);
+}
+
+bridge_render_notes bridge_template_render_request(const bridge_template *t,
+                                                   const bridge_request_values *request, bridge_text *out)
+{
+        bridge_render_notes notes = {0};
+
+        bridge_text_put(out, "", 0);
+        for (const part *p = t->parts; p && p < t->parts + t->parts_n; p++) {
+                bridge_value value;
+
+                if (!p->is_place) {
+                        bridge_text_put(out, p->source, p->bytes);
+                } else if (request->get(request->in, &p->field, &value) < 0) {
+                        out->error = CEL_ENOMEM;
+                } else {
+                        put_request_value(t, p, &value, out, &notes);
+                        bridge_value_fini(&value);
+                }
+        }
+        return notes;
+}
+
 /* --- Reading ---------------------------------------------------------------------------------- */
 
 static const char *const filter_names[FILTERS_N] = {"url", "json", "b64", "lower", "default", "required"};
@@ -387,8 +450,8 @@ static int put_environment(parser *p, const part *place, const char *name, size_
         const char *value = copy ? getenv(copy) : NULL;
         int r = copy ? 0 : CEL_ENOMEM;
 
-        for (size_t i = 0; i < place->filters_n && r >= 0 && !value; i++)
-                value = place->filters[i].kind == FILTER_DEFAULT ? "" : NULL;
+        if (!value && has_filter(place, FILTER_DEFAULT))
+                value = "";
         if (r >= 0 && !value)
                 r = refuse_template(p, name,
                                     "the environment variable %s is not set; set it, or add |default:\"...\"",
@@ -421,6 +484,10 @@ static int parse_source(parser *p, part *place, size_t n)
                 return 0;
         int r = bridge_field_parse(start, n, &place->field, why, sizeof(why));
 
+        if (r == CEL_EINVAL && p->t->kind == BRIDGE_TEMPLATE_REQUEST)
+                return refuse_template(
+                        p, start,
+                        "a request has no such field; use {path.NAME}, {event_type}, {message_id}, {json:/POINTER}, {form.NAME}, {body_hash}, {query.NAME} or {headers.NAME}");
         return r == CEL_EINVAL ? refuse_template(p, start, "this field %s", why) : r;
 }
 
@@ -446,7 +513,7 @@ static int parse_place(parser *p, part *place)
                 r = add_literal(p, start, (size_t)(p->at + 1 - start));
         else if (is_env)
                 r = put_environment(p, place, source + 4, n - 4);
-        else if (p->t->places_n == BRIDGE_TEMPLATE_PLACES_MAX)
+        else if (p->t->places_n == BRIDGE_TEMPLATE_PLACES_MAX && p->t->kind != BRIDGE_TEMPLATE_REQUEST)
                 r = refuse_template(p, start, "a template has more than %d placeholders",
                                     BRIDGE_TEMPLATE_PLACES_MAX);
         p->at++;
@@ -574,6 +641,11 @@ const bridge_field *bridge_template_next_field(const bridge_template *t, size_t 
                 if (t->parts[(*at)++].is_place)
                         return &t->parts[*at - 1].field;
         return NULL;
+}
+
+const char *bridge_template_last_source(const bridge_template *t, size_t at)
+{
+        return t->parts[at - 1].source;
 }
 
 size_t bridge_template_first_place(const bridge_template *t)

@@ -24,11 +24,12 @@ enum {
 };
 
 typedef enum bridge_template_kind {
-        BRIDGE_TEMPLATE_TEXT, /* values as they are, without control characters */
-        BRIDGE_TEMPLATE_URL,  /* values percent-encoded; in the path, each must be there */
-        BRIDGE_TEMPLATE_DATA, /* values as they are, whatever they are */
-        BRIDGE_TEMPLATE_KEY,  /* as TEXT; but nothing at all, unless each value is there */
-        BRIDGE_TEMPLATE_WORD, /* as TEXT; one of a few, so never a secret */
+        BRIDGE_TEMPLATE_TEXT,    /* values as they are, without control characters */
+        BRIDGE_TEMPLATE_URL,     /* values percent-encoded; in the path, each must be there */
+        BRIDGE_TEMPLATE_DATA,    /* values as they are, whatever they are */
+        BRIDGE_TEMPLATE_KEY,     /* as TEXT; but nothing at all, unless each value is there */
+        BRIDGE_TEMPLATE_WORD,    /* as TEXT; one of a few, so never a secret */
+        BRIDGE_TEMPLATE_REQUEST, /* for bridge_template_render_request() */
 } bridge_template_kind;
 
 /* Set by tools that print what they make, before they read a configuration: `{env:NAME}` and secrets in an API's URL are then their own names. Only
@@ -69,6 +70,9 @@ bool bridge_template_has_body(const bridge_template *t);
 /* Iterate over the fields of the placeholders. *at starts at 0. Returns NULL after the last field. Borrowed. */
 const bridge_field *bridge_template_next_field(const bridge_template *t, size_t *at);
 
+/* The text between the braces of the placeholder whose field bridge_template_next_field() has just returned. Borrowed. */
+const char *bridge_template_last_source(const bridge_template *t, size_t at);
+
 /* Where in the text its first place begins; strlen() of the text if it has none. */
 size_t bridge_template_first_place(const bridge_template *t);
 
@@ -79,6 +83,20 @@ void bridge_template_skeleton(const bridge_template *t, bridge_text *out);
  * Errors: CEL_EINVAL, and `why` says why this event cannot fill it: a sentence that quotes no value; CEL_ENOMEM. */
 int bridge_template_render(const bridge_template *t, const bridge_event *event, bridge_text *out,
                            char why[BRIDGE_TEMPLATE_WHY_BYTES]);
+
+/* Whether these findings make a request invalid depends on the use of the template. The strings are placeholders without their braces, borrowed
+ * from the template. NULL: there is no such placeholder. */
+typedef struct bridge_render_notes {
+        const char *missing;  /* has neither a value nor a default */
+        const char *required; /* has no value, but the filter `required` */
+        const char *dotted;   /* its value would be several words of a routing key */
+        bool has_control;     /* a value from the body or the query contains a control character */
+} bridge_render_notes;
+
+/* Append to `out`, with the values of an inbound request. A missing value is empty. An object or an array counts as missing, unless the placeholder
+ * has the filter `json`. Check out->error afterwards. */
+bridge_render_notes bridge_template_render_request(const bridge_template *t,
+                                                   const bridge_request_values *request, bridge_text *out);
 
 bridge_template *bridge_template_free(bridge_template *t);
 

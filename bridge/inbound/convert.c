@@ -15,20 +15,11 @@ enum { COPIES = 2 }; /* of a body in memory: as received or transformed, and as 
 
 /* Points into itself, so do not copy the struct. */
 typedef struct request_event {
-        bridge_request_values values; /* must be the first member */
-        const bridge_incoming *in;    /* borrowed */
-        char hash[BRIDGE_DIGEST_BYTES];
+        bridge_request_values values;
         cel_notification form;
         bridge_text index; /* owned; of the JSON body */
         bridge_event event;
 } request_event;
-
-static const char *find_in_request(bridge_request_values *values, bridge_field_kind kind, const char *name)
-{
-        request_event *e = (request_event *)values;
-
-        return bridge_entry_get_field(e->in, kind, name, e->hash);
-}
 
 /* Errors: CEL_ENOMEM. */
 static int request_event_init(request_event *e, const bridge_incoming *in)
@@ -46,8 +37,7 @@ static int request_event_init(request_event *e, const bridge_incoming *in)
         bool is_json = kind == CEL__JSON_OBJECT || kind == CEL__JSON_ARRAY;
 
         *e = (request_event){
-                .values.find = find_in_request,
-                .in = in,
+                .values = {in, bridge_entry_get_field},
                 .form = {.event_type = in->type,
                          .message_id = in->id,
                          .body = body,

@@ -162,14 +162,6 @@ bool bridge_entry_get_member(bridge_incoming *in, const char *name, char **ret_t
 
 /* --- template.c: no I/O, no clock -------------------------------------------------------------- */
 
-/* Whether these findings make the request invalid depends on the use of the template. */
-typedef struct bridge_render_notes {
-        char missing[BRIDGE_PLACE_BYTES]; /* a placeholder that has neither a value nor a default, or "" */
-        char dotted
-                [BRIDGE_PLACE_BYTES]; /* a placeholder whose value would be several words of a routing key, or "" */
-        bool has_control; /* a value from the JSON body or the query contains a control character */
-} bridge_render_notes;
-
 /* Decode the query string into in->query. A parameter without "=" or with an encoded NUL is left out. */
 bool bridge_entry_read_query(bridge_incoming *in);
 
@@ -180,15 +172,18 @@ bool bridge_entry_query_next(const bridge_incoming *in, size_t *at, const char *
 /* The value of the first query parameter with this name, or NULL. */
 const char *bridge_entry_query_get(const bridge_incoming *in, const char *name);
 
-/* The value of any field that is not in the body; NULL or "": there is none. `hash` is storage for BODY_HASH. */
-const char *bridge_entry_get_field(const bridge_incoming *in, bridge_field_kind kind, const char *name,
-                                   char hash[BRIDGE_DIGEST_BYTES]);
+/* As bridge_field_get(), but without an index of the body. */
+int bridge_entry_get_field(const bridge_incoming *in, const bridge_field *field, bridge_value *ret_value);
 
 /* Narrow the JSON text at *text to the value at `pointer`, without an index. Returns false if there is no such value. */
 bool bridge_entry_find_json(const bridge_pointer *pointer, const char **text, size_t *n);
 
-/* Append a template to `out`, with its placeholders filled in. A missing value is empty. Check out->error afterwards. */
-bridge_render_notes bridge_entry_render(const bridge_incoming *in, const char *template, bridge_text *out);
+/* As bridge_template_render_request(). */
+bridge_render_notes bridge_entry_render(const bridge_incoming *in, const bridge_template *template,
+                                        bridge_text *out);
+
+/* Reject the request if a placeholder with the filter `required` has no value. An earlier error is kept. */
+bool bridge_entry_check_required(bridge_incoming *in, const bridge_render_notes *notes);
 
 /* --- properties.c: no I/O, no clock ------------------------------------------------------------ */
 

@@ -77,7 +77,7 @@ static bool refuse_message(bridge_incoming *in, int error, const char *detail)
 /* --- Routing key, event type or RPC server ---------------------------------------------------- */
 
 /* In a routing key, each value must be one word. Otherwise the value "eu.paid" would reach queues that are bound to "order.*.paid". */
-static void put_key(bridge_incoming *in, const char *template)
+static void put_key(bridge_incoming *in, const bridge_template *template)
 {
         const bridge_entry_config *entry = in->entry->config;
         const char *what = entry->event_type    ? "event type"
@@ -89,17 +89,17 @@ static void put_key(bridge_incoming *in, const char *template)
         key->bytes_max = BRIDGE_ENTRY_TEXT_BYTES - 1;
         bridge_render_notes notes = bridge_entry_render(in, template, key);
         made->message.routing_key = key->bytes;
-        made->is_key_variable = strchr(template, '{') != NULL;
+        made->is_key_variable = !bridge_template_is_literal(template);
         if (key->error == CEL_ENOMEM)
                 bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
         else if (key->error)
                 bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE, "the %s would be longer than 255 bytes",
                                    what);
-        else if (*notes.missing)
+        else if (notes.missing)
                 bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE,
                                    "the request has no value for {%s}, which the %s needs", notes.missing,
                                    what);
-        else if (*notes.dotted && entry->routing_key)
+        else if (notes.dotted && entry->routing_key)
                 bridge_problem_set(
                         in, BRIDGE_PROBLEM_UNPROCESSABLE,
                         "the value of {%s} contains a dot, but must be one word of the routing key",
@@ -144,11 +144,11 @@ static void put_headers(bridge_incoming *in)
         bridge_entry_put_attributes(in);
         for (size_t i = 0; i < entry->headers_n; i++) {
                 bridge_text value = {.bytes_max = HEADER_BYTES_MAX};
-                bridge_render_notes notes = bridge_entry_render(in, entry->headers[i].value, &value);
+                bridge_render_notes notes = bridge_entry_render(in, entry->templates.headers[i], &value);
 
                 if (value.error || notes.has_control)
                         refuse_message(in, value.error, bad_header);
-                else if (value.n > 0)
+                else if (bridge_entry_check_required(in, &notes) && value.n > 0)
                         bridge_entry_put_header(in, entry->headers[i].name, value.bytes);
                 bridge_text_fini(&value);
         }
@@ -193,7 +193,7 @@ static void put_rpc(bridge_incoming *in)
         const bridge_entry_config *entry = in->entry->config;
         bridge_text method = {.bytes_max = BRIDGE_HTTP_HEAD_BYTES_MAX}, *text = &in->message.whole;
 
-        bridge_entry_render(in, entry->rpc.method, &method);
+        bridge_entry_render(in, entry->templates.method, &method);
         if (method.error)
                 text->error = method.error;
         else
@@ -320,9 +320,6 @@ bool bridge_entry_message_make(bridge_incoming *in)
         const bridge_entry_config *entry = in->entry->config;
         const char *coding = in->is_unpacked ? NULL
                                              : bridge_http_head_get(&in->request->head, "Content-Encoding");
-        const char *key = entry->event_type    ? entry->event_type
-                          : entry->routing_key ? entry->routing_key
-                                               : entry->rpc.server;
         bridge_entry_message *made = &in->message;
 
         if (!check_json(in))
@@ -341,8 +338,8 @@ bool bridge_entry_message_make(bridge_incoming *in)
                                        .whole.bytes_max = SIZE_MAX / 4};
         if (entry->has_properties)
                 bridge_entry_put_properties(in);
-        if (key)
-                put_key(in, key);
+        if (entry->templates.key)
+                put_key(in, entry->templates.key);
         put_headers(in);
         if (in->outcome.problem)
                 return false;

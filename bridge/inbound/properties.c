@@ -20,11 +20,11 @@ static const char *normalize_number(bridge_property property, bridge_text *value
         return NULL;
 }
 
-static bool read_property(bridge_incoming *in, bridge_property property, const char *template)
+static bool read_property(bridge_incoming *in, bridge_property property, const bridge_template *template)
 {
         bridge_text value = {.bytes_max = BRIDGE_ENTRY_TEXT_BYTES - 1};
         bridge_render_notes notes = bridge_entry_render(in, template, &value);
-        bool is_set = !*notes.missing && (value.n > 0 || value.error);
+        bool is_set = !notes.missing && (value.n > 0 || value.error);
         const char *valid = NULL;
 
         if (is_set && (value.error || notes.has_control || !bridge_is_utf8(value.bytes)))
@@ -37,7 +37,7 @@ static bool read_property(bridge_incoming *in, bridge_property property, const c
                 bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE,
                                    "the value for the message property %s must be %s",
                                    bridge_property_name(property), valid);
-        else if (is_set)
+        else if (bridge_entry_check_required(in, &notes) && is_set)
                 in->properties[property] = CEL_TAKE(value.bytes);
         bridge_text_fini(&value);
         return !in->outcome.problem;
@@ -47,7 +47,7 @@ static bool read_property(bridge_incoming *in, bridge_property property, const c
 bool bridge_entry_read_properties(bridge_incoming *in)
 {
         for (bridge_property i = 0; i < BRIDGE_PROPERTIES_N; i++) {
-                const char *template = in->entry->config->properties[i];
+                const bridge_template *template = in->entry->config->templates.properties[i];
 
                 if (template && !read_property(in, i, template))
                         return false;

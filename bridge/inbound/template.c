@@ -1,27 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Fills the placeholders of an inbound route's templates, such as "order.{path.region}", with values of the request. */
+ * The fields of a request, such as path.region or json:/id, for the templates and conditions of an inbound route. */
 #include "bridge/inbound/incoming.h"
 
 #include "bridge/api/signature.h"
 #include "bridge/text/json.h"
 #include "bridge/text/pointer.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-typedef struct rendering {
-        const bridge_incoming *in; /* borrowed */
-        const char *template;      /* borrowed */
-        bridge_text *out;          /* borrowed */
-        bridge_render_notes notes;
-
-        /* Storage for the value of the current placeholder. */
-        bridge_placeholder placeholder;
-        char hash[BRIDGE_DIGEST_BYTES];
-        char *json_value; /* owned */
-} rendering;
 
 /* --- The query -------------------------------------------------------------------------------- */
 
@@ -93,104 +80,108 @@ bool bridge_entry_find_json(const bridge_pointer *pointer, const char **text, si
         return found;
 }
 
-/* Copy the string, number or boolean at a JSON pointer to *ret_value. Any other value, or a string with a NUL, counts as missing.
- * bridge_pointer_find() would index the whole body, and the index of a large webhook may not fit into `mem_max`.
+/* A string with a NUL counts as missing. bridge_pointer_find() would index the whole body, and the index of a large webhook may not fit into `mem_max`.
  * Errors: CEL_ENOMEM. */
-static int find_in_json(const bridge_text *body, const char *pointer_text, char **ret_value)
+static int get_json(const bridge_text *body, const bridge_pointer *pointer, bridge_value *value)
 {
-        const char *text = body->bytes, *why;
+        const char *text = body->bytes;
         size_t n = body->n;
-        bridge_pointer pointer;
         cel__json_reader reader;
 
-        if (bridge_pointer_parse(pointer_text, strlen(pointer_text), &pointer, &why) < 0)
-                return CEL_ENOMEM; /* the syntax was checked with the configuration */
-        bool found = bridge_entry_find_json(&pointer, &text, &n);
-        bridge_pointer_fini(&pointer);
-        if (!found || n == 0 || *text == '{' || *text == '[')
+        if (!bridge_entry_find_json(pointer, &text, &n) || n == 0)
+                return 0;
+        cel__json_reader_init(&reader, text, n, CEL__JSON_LONG_INTEGERS, BRIDGE_POINTER_DEPTH_MAX);
+        int kind = cel__json_check(&reader);
+        if (kind <= CEL__JSON_NULL)
+                return kind == CEL_ENOMEM ? kind : 0;
+        value->json = (cel__json){(cel__json_kind)kind, reader.value.has_escapes, text, text + n};
+        if (kind == CEL__JSON_OBJECT || kind == CEL__JSON_ARRAY)
                 return 0;
         if (*text == '"')
-                return bridge_json_unquote(text, n, 0, ret_value, &n) == CEL_ENOMEM ? CEL_ENOMEM : 0;
-        cel__json_reader_init(&reader, text, n, CEL__JSON_LONG_INTEGERS, 1);
-        if (cel__json_check(&reader) <= CEL__JSON_NULL)
-                return 0;
-        *ret_value = strndup(text, n);
-        return *ret_value ? 0 : CEL_ENOMEM;
+                return bridge_json_unquote(text, n, 0, &value->copy, &n) == CEL_ENOMEM ? CEL_ENOMEM : 0;
+        value->copy = strndup(text, n);
+        return value->copy ? 0 : CEL_ENOMEM;
 }
 
-/* --- Placeholders ----------------------------------------------------------------------------- */
+/* --- A form ----------------------------------------------------------------------------------- */
 
-const char *bridge_entry_get_field(const bridge_incoming *in, bridge_field_kind kind, const char *name,
-                                   char hash[BRIDGE_DIGEST_BYTES])
+static bool decodes_to(const char *encoded, size_t n, const char *name)
 {
-        if (kind == BRIDGE_FIELD_PATH)
-                return bridge_entry_path_get(&in->entry->config->segments, &in->path, name);
-        if (kind == BRIDGE_FIELD_HEADER)
-                return bridge_http_head_get(&in->request->head, name);
-        if (kind == BRIDGE_FIELD_QUERY)
-                return bridge_entry_query_get(in, name);
-        if (kind != BRIDGE_FIELD_BODY_HASH)
-                return kind == BRIDGE_FIELD_EVENT_TYPE ? in->type : in->id;
-        if (in->body.n == 0)
-                return NULL;
-        bridge_digest(in->body.bytes, in->body.n, hash);
-        return hash;
+        char copy[3 * BRIDGE_ENTRY_TEXT_BYTES], *pair = copy, *decoded, *unused;
+
+        if (n >= sizeof(copy))
+                return false;
+        memcpy(copy, encoded, n);
+        copy[n] = '\0';
+        bridge_http_query_next(&pair, &decoded, &unused);
+        return strcmp(decoded, name) == 0;
 }
 
-/* Returns NULL or "" if the request has no value for the current placeholder. */
-static const char *find_value(rendering *r)
+/* Find a parameter by the rules of a query. Only that parameter is copied, because the body may be large.
+ * Errors: CEL_ENOMEM. */
+static int get_form(const bridge_text *body, const char *name, bridge_value *value)
 {
-        bridge_field_kind kind = r->placeholder.kind;
-        const char *value;
+        for (size_t at = 0, n; at < body->n; at += n + 1) {
+                const char *pair = body->bytes + at, *end = memchr(pair, '&', body->n - at);
 
-        if (kind == BRIDGE_FIELD_JSON) {
-                free(CEL_TAKE(r->json_value));
-                if (find_in_json(bridge_incoming_text(r->in), r->placeholder.argument, &r->json_value) < 0)
-                        r->out->error = CEL_ENOMEM;
-                value = r->json_value;
-        } else {
-                value = bridge_entry_get_field(r->in, kind, r->placeholder.argument, r->hash);
+                n = end ? (size_t)(end - pair) : body->n - at;
+                const char *equals = memchr(pair, '=', n);
+                if (!equals || !decodes_to(pair, (size_t)(equals - pair), name) || memchr(pair, '\0', n) ||
+                    memmem(pair, n, "%00", 3))
+                        continue;
+                char *rest = value->owned = strndup(pair, n), *unused, *decoded;
+
+                if (!rest)
+                        return CEL_ENOMEM;
+                bridge_http_query_next(&rest, &unused, &decoded);
+                value->text = decoded;
+                break;
         }
-        if (value && (kind == BRIDGE_FIELD_JSON || kind == BRIDGE_FIELD_QUERY))
-                r->notes.has_control |= bridge_has_control(value, strlen(value));
-        return value;
+        return 0;
 }
 
-static bool ends_template(const char *template, const char *name)
+/* --- Any field -------------------------------------------------------------------------------- */
+
+int bridge_entry_get_field(const bridge_incoming *in, const bridge_field *field, bridge_value *ret_value)
 {
-        const char *last = strrchr(template, '{') + 1;
-        size_t n = strlen(name);
+        bridge_field_kind kind = field->kind;
+        const char *text = NULL;
+        int r = 0;
 
-        return strncmp(last, name, n) == 0 && strcmp(last + n, "}") == 0;
-}
-
-/* A bridge_place_fn. */
-static const char *fill_placeholder(const char *name, void *arg)
-{
-        rendering *r = arg;
-
-        if (!bridge_placeholder_parse(name, &r->placeholder))
-                return NULL;
-        const char *value = find_value(r);
-
-        if (!value || !*value) {
-                if (!r->placeholder.has_default)
-                        snprintf(r->notes.missing, sizeof(r->notes.missing), "%s", name);
-                return r->placeholder.default_value;
+        *ret_value = (bridge_value){0};
+        if (kind == BRIDGE_FIELD_PATH) {
+                text = bridge_entry_path_get(&in->entry->config->segments, &in->path, field->header);
+        } else if (kind == BRIDGE_FIELD_HEADER) {
+                text = bridge_http_head_get(&in->request->head, field->header);
+        } else if (kind == BRIDGE_FIELD_QUERY) {
+                text = bridge_entry_query_get(in, field->header);
+        } else if (kind == BRIDGE_FIELD_EVENT_TYPE || kind == BRIDGE_FIELD_MESSAGE_ID) {
+                text = kind == BRIDGE_FIELD_EVENT_TYPE ? in->type : in->id;
+        } else if (kind == BRIDGE_FIELD_JSON) {
+                r = get_json(bridge_incoming_text(in), &field->pointer, ret_value);
+                text = ret_value->copy;
+        } else if (kind == BRIDGE_FIELD_FORM && bridge_entry_has_type(in, BRIDGE_ENTRY_FORM_TYPE)) {
+                r = get_form(bridge_incoming_text(in), field->header, ret_value);
+                text = ret_value->text;
+        } else if (kind == BRIDGE_FIELD_BODY_HASH && in->body.n > 0) {
+                bridge_digest(in->body.bytes, in->body.n, ret_value->room);
+                text = ret_value->room;
         }
-        /* Event types are dotted names, such as "invoice.paid". At the end of a routing key they displace no other word. */
-        if (strchr(value, '.') &&
-            !(r->placeholder.kind == BRIDGE_FIELD_EVENT_TYPE && ends_template(r->template, name)))
-                snprintf(r->notes.dotted, sizeof(r->notes.dotted), "%s", name);
-        return value;
+        ret_value->text = text && (*text || kind == BRIDGE_FIELD_JSON) ? text : NULL;
+        ret_value->bytes = text ? strlen(text) : 0;
+        return r;
 }
 
-bridge_render_notes bridge_entry_render(const bridge_incoming *in, const char *template, bridge_text *out)
+bridge_render_notes bridge_entry_render(const bridge_incoming *in, const bridge_template *template,
+                                        bridge_text *out)
 {
-        rendering r = {.in = in, .template = template, .out = out};
-        char unused[BRIDGE_PLACE_BYTES];
+        return bridge_template_render_request(template, &(bridge_request_values){in, bridge_entry_get_field},
+                                              out);
+}
 
-        bridge_places_put(out, template, fill_placeholder, &r, unused);
-        free(r.json_value);
-        return r.notes;
+bool bridge_entry_check_required(bridge_incoming *in, const bridge_render_notes *notes)
+{
+        return !notes->required || (!in->outcome.problem &&
+                                    bridge_problem_set(in, BRIDGE_PROBLEM_UNPROCESSABLE,
+                                                       "the request has no value for {%s}", notes->required));
 }

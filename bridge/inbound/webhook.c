@@ -21,37 +21,48 @@ enum {
 
 /* --- Schemes ---------------------------------------------------------------------------------- */
 
+#define HEADER(name)                                          \
+        &(const bridge_field)                                 \
+        {                                                     \
+                .kind = BRIDGE_FIELD_HEADER, .header = (name) \
+        }
+#define MEMBER(name)                                                                 \
+        &(const bridge_field)                                                        \
+        {                                                                            \
+                .kind = BRIDGE_FIELD_JSON, .pointer = {(char *[]){(name), NULL}, 1 } \
+        }
+
 static const bridge_signature_scheme standard = {.header = "webhook-signature",
                                                  .prefix = "v1,",
                                                  .digest = "sha256",
                                                  .encoding = "base64",
                                                  .signed_as = "{headers.webhook-id}.{time}.{body}",
                                                  .time = "webhook-timestamp",
-                                                 .id = "{headers.webhook-id}",
-                                                 .type = "{json:/type}"};
+                                                 .id_field = HEADER("webhook-id"),
+                                                 .type_field = MEMBER("type")};
 static const bridge_signature_scheme svix = {.header = "svix-signature",
                                              .prefix = "v1,",
                                              .digest = "sha256",
                                              .encoding = "base64",
                                              .signed_as = "{headers.svix-id}.{time}.{body}",
                                              .time = "svix-timestamp",
-                                             .id = "{headers.svix-id}",
-                                             .type = "{json:/type}"};
+                                             .id_field = HEADER("svix-id"),
+                                             .type_field = MEMBER("type")};
 static const bridge_signature_scheme github = {.header = "X-Hub-Signature-256",
                                                .prefix = "sha256=",
                                                .digest = "sha256",
                                                .encoding = "hex",
                                                .signed_as = "{body}",
-                                               .id = "{headers.X-GitHub-Delivery}",
-                                               .type = "{headers.X-GitHub-Event}"};
+                                               .id_field = HEADER("X-GitHub-Delivery"),
+                                               .type_field = HEADER("X-GitHub-Event")};
 static const bridge_signature_scheme stripe = {.header = "Stripe-Signature",
                                                .prefix = "v1=",
                                                .digest = "sha256",
                                                .encoding = "hex",
                                                .signed_as = "{time}.{body}",
                                                .time = "t=",
-                                               .id = "{json:/id}",
-                                               .type = "{json:/type}"};
+                                               .id_field = MEMBER("id"),
+                                               .type_field = MEMBER("type")};
 
 static const bridge_signature_scheme *scheme_of(const bridge_incoming *in)
 {
@@ -111,29 +122,46 @@ bool bridge_entry_get_member(bridge_incoming *in, const char *name, char **ret_t
 }
 
 /* `to` keeps its value if a placeholder has no value. Otherwise different events could share the template's literal text as their id. */
-static bool render_id_or_type(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES], const char *template)
+static bool render_id_or_type(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES],
+                              const bridge_template *template, bool has_body)
 {
         bridge_text text = {.bytes_max = BRIDGE_ENTRY_TEXT_BYTES};
+        bridge_render_notes notes = bridge_entry_render(in, template, &text);
         bool is_good = true;
 
-        if (!template)
-                return true;
-        bridge_render_notes notes = bridge_entry_render(in, template, &text);
         if (text.error == CEL_ENOMEM)
                 is_good = bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
-        else if (!*notes.missing)
+        else if (!notes.missing)
                 is_good = text.error ? reject_id_or_type(in) : bridge_entry_put_text(in, to, text.bytes);
+        else if (has_body)
+                is_good = bridge_entry_check_required(in, &notes);
         bridge_text_fini(&text);
         return is_good;
 }
 
-/* The route's `id` and `type` override those of a named scheme. */
-static bool read_id_and_type(bridge_incoming *in)
+/* `field` may be NULL. */
+static bool copy_id_or_type(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES], const bridge_field *field)
 {
-        const bridge_signature_scheme *own = &in->entry->guard.config->scheme, *scheme = scheme_of(in);
+        bridge_value value = {0};
+        bool is_good = field && bridge_entry_get_field(in, field, &value) < 0
+                               ? bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL)
+                               : bridge_entry_put_text(in, to, value.text);
 
-        return render_id_or_type(in, in->id, own->id ? own->id : scheme->id) &&
-               render_id_or_type(in, in->type, own->type ? own->type : scheme->type);
+        bridge_value_fini(&value);
+        return is_good;
+}
+
+/* The route's `id` and `type` override those of a named scheme. */
+static bool read_id_and_type(bridge_incoming *in, bool has_body)
+{
+        const bridge_template *id = in->entry->config->templates.id,
+                              *type = in->entry->config->templates.type;
+        const bridge_signature_scheme *scheme = scheme_of(in);
+
+        return (id ? render_id_or_type(in, in->id, id, has_body)
+                   : copy_id_or_type(in, in->id, scheme->id_field)) &&
+               (type ? render_id_or_type(in, in->type, type, has_body)
+                     : copy_id_or_type(in, in->type, scheme->type_field));
 }
 
 /* --- Request headers -------------------------------------------------------------------------- */
@@ -246,7 +274,7 @@ bool bridge_webhook_read_head(bridge_incoming *in)
                 return bridge_problem_set(
                         in, BRIDGE_PROBLEM_FORM,
                         "set the webhook's content type to application/json (content_type: json)");
-        return read_id_and_type(in) && read_signature(in, scheme_of(in));
+        return read_id_and_type(in, false) && read_signature(in, scheme_of(in));
 }
 
 /* --- Request body ----------------------------------------------------------------------------- */
@@ -271,5 +299,5 @@ int bridge_webhook_is_signed(const bridge_incoming *in, const char *secret)
 
 bool bridge_webhook_read_body(bridge_incoming *in)
 {
-        return bridge_entry_read_cloudevent(in) && read_id_and_type(in);
+        return bridge_entry_read_cloudevent(in) && read_id_and_type(in, true);
 }
