@@ -34,7 +34,6 @@ static const struct {
 } sections[] = {
         {"route.to.auth", &bridge_auth_section},
         {"route.answer", &bridge_answer_section},
-        {"route.concurrency", &bridge_concurrency_section},
 };
 
 /* The state of one key while its schema is built. */

@@ -230,11 +230,12 @@ void bridge_read_cloudevents(bridge_decoder *d, const bridge_schema_field *field
 /* ---- The tables. ---- */
 
 static const bridge_schema_field transform_fields[] = {
-        {BRIDGE_KEY_WHOLE("pick", read_pick)},
-        {BRIDGE_KEY_WHOLE("drop", read_drop)},
-        {BRIDGE_KEY_WHOLE("rename", read_rename)},
-        {BRIDGE_KEY_WHOLE("set", read_set)},
-        {BRIDGE_KEY_WHOLE("jq", read_jq), .max = BRIDGE_JQ_PROGRAM_BYTES_MAX},
+        {BRIDGE_KEY_WHOLE("pick", read_pick), .expansion = BRIDGE_NOT_EXPANDED},
+        {BRIDGE_KEY_WHOLE("drop", read_drop), .expansion = BRIDGE_NOT_EXPANDED},
+        {BRIDGE_KEY_WHOLE("rename", read_rename), .expansion = BRIDGE_NOT_EXPANDED},
+        {BRIDGE_KEY_WHOLE("set", read_set), .expansion = BRIDGE_EXPANDED_BY_READER},
+        {BRIDGE_KEY_WHOLE("jq", read_jq), .max = BRIDGE_JQ_PROGRAM_BYTES_MAX,
+         .expansion = BRIDGE_EXPANDED_BY_READER},
 };
 const bridge_schema_section bridge_transform_section = BRIDGE_SECTION("in \"transform\"", transform_fields);
 
@@ -244,11 +245,11 @@ static const bridge_schema_field cloudevents_fields[] = {
         {BRIDGE_KEY("data", bridge_read_second_word, bool, bridge_cloudevents_config, whole_notification),
          BRIDGE_WORDS("payload", "notification")},
         {BRIDGE_KEY("type", read_attribute, bridge_template *, bridge_cloudevents_config, type),
-         .max = ATTRIBUTE_BYTES_MAX},
+         .max = ATTRIBUTE_BYTES_MAX, .expansion = BRIDGE_EXPANDED_BY_READER},
         {BRIDGE_KEY("source", read_attribute, bridge_template *, bridge_cloudevents_config, source),
-         .max = ATTRIBUTE_BYTES_MAX},
+         .max = ATTRIBUTE_BYTES_MAX, .expansion = BRIDGE_EXPANDED_BY_READER},
         {BRIDGE_KEY("subject", read_attribute, bridge_template *, bridge_cloudevents_config, subject),
-         .max = ATTRIBUTE_BYTES_MAX},
+         .max = ATTRIBUTE_BYTES_MAX, .expansion = BRIDGE_EXPANDED_BY_READER},
 };
 const bridge_schema_section bridge_cloudevents_section =
         BRIDGE_SECTION("in \"cloudevents\"", cloudevents_fields);

@@ -58,7 +58,8 @@ static void read_split(bridge_decoder *d, const bridge_schema_field *field, cons
 }
 
 static const bridge_schema_field http_from_fields[] = {
-        {BRIDGE_KEY("path", bridge_read_text, char *, bridge_entry_config, path), .required = true},
+        {BRIDGE_KEY("path", bridge_read_text, char *, bridge_entry_config, path), .required = true,
+         .shown = BRIDGE_SHOWN, .expansion = BRIDGE_EXPANDED_FOR_READER},
         {BRIDGE_KEY("method", bridge_read_word_text, char *, bridge_entry_config, method),
          BRIDGE_WORDS("POST", "PUT", "PATCH", "DELETE", "GET")},
         {BRIDGE_KEY("auth", bridge_read_guard_auth, bridge_guard_config, bridge_entry_config, guard),
@@ -68,7 +69,8 @@ static const bridge_schema_field http_from_fields[] = {
          .section = &bridge_guard_signature_section},
         {BRIDGE_KEY("challenge", bridge_read_text_or_list, char **, bridge_entry_config, challenges),
          .max = CHALLENGES_MAX},
-        {BRIDGE_KEY("split", read_split, bridge_split_config, bridge_entry_config, split)},
+        {BRIDGE_KEY("split", read_split, bridge_split_config, bridge_entry_config, split),
+         .shown = BRIDGE_SHOWN},
 };
 static const bridge_schema_section http_from_section = BRIDGE_SECTION("in \"http\"", http_from_fields);
 
@@ -83,17 +85,19 @@ static void read_http(bridge_decoder *d, const bridge_schema_field *field, const
 }
 
 static const bridge_schema_field from_fields[] = {
-        {BRIDGE_KEY_WHOLE("http", read_http), .required = true, .section = &http_from_section},
+        {BRIDGE_KEY_WHOLE("http", read_http), .required = true, .section = &http_from_section,
+         .shown = BRIDGE_SHOWN, .expansion = BRIDGE_EXPANDED_FOR_READER},
 };
 static const bridge_schema_section from_section =
         BRIDGE_SECTION("in the \"from\" of an inbound route", from_fields);
 
 static const bridge_schema_field notifications_fields[] = {
         {BRIDGE_KEY("event_type", bridge_read_text, char *, bridge_entry_config, event_type),
-         .required = true},
-        {BRIDGE_KEY("exchange", bridge_read_text, char *, bridge_entry_config, exchange)},
+         .required = true, .shown = BRIDGE_SHOWN, .expansion = BRIDGE_EXPANDED_FOR_READER},
+        {BRIDGE_KEY("exchange", bridge_read_text, char *, bridge_entry_config, exchange),
+         .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("topic", bridge_read_text, char *, bridge_entry_config, topic),
-         .check = bridge_check_topic},
+         .check = bridge_check_topic, .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("priority", bridge_read_word_text, char *, bridge_entry_config, priority),
          .words = bridge_priorities},
         {BRIDGE_KEY("publisher_id", bridge_read_text, char *, bridge_entry_config, publisher_id)},
@@ -103,13 +107,17 @@ static const bridge_schema_section notifications_section =
 
 static const bridge_schema_field rpc_fields[] = {
         {BRIDGE_KEY("topic", bridge_read_text, char *, bridge_entry_config, topic), .required = true,
-         .check = bridge_check_queue},
-        {BRIDGE_KEY("method", bridge_read_text, char *, bridge_entry_config, rpc.method), .required = true},
-        {BRIDGE_KEY("exchange", bridge_read_text, char *, bridge_entry_config, exchange)},
-        {BRIDGE_KEY("server", bridge_read_text, char *, bridge_entry_config, rpc.server)},
-        {BRIDGE_KEY("namespace", bridge_read_text, char *, bridge_entry_config, rpc.name_space)},
+         .check = bridge_check_queue, .shown = BRIDGE_SHOWN},
+        {BRIDGE_KEY("method", bridge_read_text, char *, bridge_entry_config, rpc.method), .required = true,
+         .shown = BRIDGE_SHOWN, .expansion = BRIDGE_EXPANDED_FOR_READER},
+        {BRIDGE_KEY("exchange", bridge_read_text, char *, bridge_entry_config, exchange),
+         .shown = BRIDGE_SHOWN},
+        {BRIDGE_KEY("server", bridge_read_text, char *, bridge_entry_config, rpc.server),
+         .shown = BRIDGE_SHOWN, .expansion = BRIDGE_EXPANDED_FOR_READER},
+        {BRIDGE_KEY("namespace", bridge_read_text, char *, bridge_entry_config, rpc.name_space),
+         .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("version", bridge_read_text, char *, bridge_entry_config, rpc.version),
-         .check = bridge_check_version},
+         .check = bridge_check_version, .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("cast", bridge_read_bool, bool, bridge_entry_config, rpc.cast)},
         {BRIDGE_KEY("failures", bridge_read_failure_classes, bridge_failure_classes, bridge_entry_config,
                     rpc.classes),
@@ -121,11 +129,14 @@ static const bridge_schema_field to_fields[] = {
         {BRIDGE_KEY_WHOLE("rpc", bridge_read_nested), .section = &rpc_section},
         {BRIDGE_KEY_WHOLE("notifications", bridge_read_nested), .section = &notifications_section},
         {BRIDGE_KEY("queue", bridge_read_text, char *, bridge_entry_config, queue),
-         .check = bridge_check_queue},
+         .check = bridge_check_queue, .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("declare", bridge_read_bool, bool, bridge_entry_config, declares)},
-        {BRIDGE_KEY("exchange", bridge_read_text, char *, bridge_entry_config, exchange)},
-        {BRIDGE_KEY("routing_key", bridge_read_text, char *, bridge_entry_config, routing_key)},
-        {BRIDGE_KEY_WHOLE("headers", read_headers), .max = BRIDGE_ENTRY_HEADERS_MAX},
+        {BRIDGE_KEY("exchange", bridge_read_text, char *, bridge_entry_config, exchange),
+         .shown = BRIDGE_SHOWN},
+        {BRIDGE_KEY("routing_key", bridge_read_text, char *, bridge_entry_config, routing_key),
+         .shown = BRIDGE_SHOWN, .expansion = BRIDGE_EXPANDED_FOR_READER},
+        {BRIDGE_KEY_WHOLE("headers", read_headers), .max = BRIDGE_ENTRY_HEADERS_MAX,
+         .expansion = BRIDGE_EXPANDED_FOR_READER},
         {BRIDGE_KEY_WHOLE("properties", bridge_read_nested), .section = &bridge_properties_section},
         {BRIDGE_KEY("transform", bridge_read_transform, bridge_transform, bridge_entry_config, transform),
          .section = &bridge_transform_section},
@@ -141,9 +152,9 @@ static const bridge_schema_section to_section =
 
 static const bridge_schema_field entry_fields[] = {
         {BRIDGE_KEY("name", bridge_read_text, char *, bridge_entry_config, name), .required = true,
-         .check = bridge_check_name},
+         .check = bridge_check_name, .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("transport", bridge_read_text, char *, bridge_entry_config, transport_name),
-         .check = bridge_check_name},
+         .check = bridge_check_name, .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY_WHOLE("from", bridge_read_nested), .required = true, .section = &from_section},
         {BRIDGE_KEY("match", bridge_read_match, bridge_match_config, bridge_entry_config, match),
          .section = &bridge_entry_match_section},

@@ -36,8 +36,9 @@ static bool check_number(bridge_decoder *d, const bridge_schema_field *field, co
         return !valid;
 }
 
-#define PROPERTY_KEY(key, name) \
-        BRIDGE_KEY(key, bridge_read_text, char *, bridge_entry_config, properties[BRIDGE_PROPERTY_##name])
+#define PROPERTY_KEY(key, name)                                                                             \
+        BRIDGE_KEY(key, bridge_read_text, char *, bridge_entry_config, properties[BRIDGE_PROPERTY_##name]), \
+                .expansion = BRIDGE_EXPANDED_FOR_READER
 
 /* In the order of bridge_property. */
 static const bridge_schema_field properties_fields[BRIDGE_PROPERTIES_N] = {

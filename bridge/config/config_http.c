@@ -174,10 +174,13 @@ static const bridge_schema_field signature_fields[] = {
          BRIDGE_WORDS("sha256", "sha1", "sha512")},
         {BRIDGE_KEY("encoding", bridge_read_word_text, char *, bridge_guard_config, scheme.encoding),
          BRIDGE_WORDS("hex", "base64")},
-        {BRIDGE_KEY("signed", bridge_read_text, char *, bridge_guard_config, scheme.signed_as)},
+        {BRIDGE_KEY("signed", bridge_read_text, char *, bridge_guard_config, scheme.signed_as),
+         .expansion = BRIDGE_EXPANDED_FOR_READER},
         {BRIDGE_KEY("time", bridge_read_text, char *, bridge_guard_config, scheme.time)},
-        {BRIDGE_KEY("id", bridge_read_text, char *, bridge_guard_config, scheme.id)},
-        {BRIDGE_KEY("type", bridge_read_text, char *, bridge_guard_config, scheme.type)},
+        {BRIDGE_KEY("id", bridge_read_text, char *, bridge_guard_config, scheme.id),
+         .expansion = BRIDGE_EXPANDED_FOR_READER},
+        {BRIDGE_KEY("type", bridge_read_text, char *, bridge_guard_config, scheme.type),
+         .expansion = BRIDGE_EXPANDED_FOR_READER},
         {SECRETS_KEY("secrets"), .required = true},
 };
 const bridge_schema_section bridge_guard_signature_section =
@@ -234,9 +237,9 @@ static bool check_listen(bridge_decoder *d, const bridge_schema_field *field, co
 
 static const bridge_schema_field http_fields[] = {
         {BRIDGE_KEY("listen", bridge_read_text, char *, bridge_http_config, listen), .required = true,
-         .check = check_listen},
+         .check = check_listen, .shown = BRIDGE_SHOWN},
         {BRIDGE_KEY("url", bridge_read_text_or_list, char **, bridge_http_config, urls), .max = URLS_MAX,
-         .check = bridge_check_origin},
+         .check = bridge_check_origin, .shown = BRIDGE_SHOWN_ORIGIN},
         {BRIDGE_KEY("auth", bridge_read_guard_auth, bridge_guard_config, bridge_http_config, guard),
          .section = &bridge_guard_auth_section},
 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * `{env:NAME}` in settings. The YAML tree is expanded before any table reads it, so every key supports the placeholder, and checks and
- * fingerprints see the final values. Templates and transport URLs are skipped: they have their own escapes, and may hold secrets.
+ * fingerprints see the final values. Templates and transport URLs are skipped, as their rows declare: they have their own escapes, and may hold secrets.
  * The same walk warns about other placeholders in the settings that are not templates. */
 #include "bridge/config/sections.h"
 
@@ -13,72 +13,6 @@
 #include <string.h>
 
 static const char opener[] = "{env:";
-
-/* What a YAML node is, as far as placeholders are concerned. Children inherit the last four scopes. */
-typedef enum scope {
-        TOP,
-        ROUTES,
-        OUTBOUND_ROUTE,
-        OUTBOUND_TARGET,
-        BATCH,
-        INBOUND_ROUTE,
-        INBOUND_SOURCE,
-        INBOUND_TARGET,
-        TRANSFORM,
-        SETTING,          /* expands only {env:NAME} */
-        REQUEST_TEMPLATE, /* {env:NAME} is expanded here, and its reader checks the other placeholders */
-        LITERAL,          /* expands nothing */
-        SKIPPED,          /* its reader expands all placeholders */
-} scope;
-
-static scope scope_of(scope parent, const bridge_yaml_node *child)
-{
-        static const struct {
-                const char *key;
-                scope parent, child;
-        } keys[] = {
-                {"routes", TOP, ROUTES},
-                {"transport", TOP, SKIPPED},
-                {"transports", TOP, SKIPPED},
-                {"to", OUTBOUND_ROUTE, OUTBOUND_TARGET},
-                {"order_key", OUTBOUND_ROUTE, SKIPPED},
-                {"isolation_key", OUTBOUND_ROUTE, SKIPPED},
-                {"url", OUTBOUND_TARGET, SKIPPED},
-                {"method", OUTBOUND_TARGET, SKIPPED},
-                {"headers", OUTBOUND_TARGET, SKIPPED},
-                {"transform", OUTBOUND_TARGET, TRANSFORM},
-                {"cloudevents", OUTBOUND_TARGET, SKIPPED},
-                {"batch", OUTBOUND_ROUTE, BATCH},
-                {"per_item", BATCH, BATCH},
-                {"event_id", BATCH, SKIPPED},
-                {"from", INBOUND_ROUTE, INBOUND_SOURCE},
-                {"to", INBOUND_ROUTE, INBOUND_TARGET},
-                {"http", INBOUND_SOURCE, INBOUND_SOURCE},
-                {"signature", INBOUND_SOURCE, INBOUND_SOURCE},
-                {"path", INBOUND_SOURCE, REQUEST_TEMPLATE},
-                {"signed", INBOUND_SOURCE, REQUEST_TEMPLATE},
-                {"id", INBOUND_SOURCE, REQUEST_TEMPLATE},
-                {"type", INBOUND_SOURCE, REQUEST_TEMPLATE},
-                {"notifications", INBOUND_TARGET, INBOUND_TARGET},
-                {"rpc", INBOUND_TARGET, INBOUND_TARGET},
-                {"routing_key", INBOUND_TARGET, REQUEST_TEMPLATE},
-                {"headers", INBOUND_TARGET, REQUEST_TEMPLATE},
-                {"properties", INBOUND_TARGET, REQUEST_TEMPLATE},
-                {"event_type", INBOUND_TARGET, REQUEST_TEMPLATE},
-                {"method", INBOUND_TARGET, REQUEST_TEMPLATE},
-                {"server", INBOUND_TARGET, REQUEST_TEMPLATE},
-                {"transform", INBOUND_TARGET, TRANSFORM},
-                {"set", TRANSFORM, SKIPPED},
-                {"jq", TRANSFORM, SKIPPED},
-        };
-
-        if (parent == ROUTES)
-                return bridge_is_entry(child) ? INBOUND_ROUTE : OUTBOUND_ROUTE;
-        for (size_t i = 0; child->key && i < sizeof(keys) / sizeof(keys[0]); i++)
-                if (keys[i].parent == parent && strcmp(keys[i].key, child->key->text) == 0)
-                        return keys[i].child;
-        return parent == TRANSFORM ? LITERAL : parent > SETTING ? parent : SETTING;
-}
 
 /* Append the value of the placeholder at `at`. The template parser reads it, so filters and errors are the same everywhere. */
 static void put_variable(bridge_decoder *d, const bridge_yaml_node *node, const char *at, bridge_text *to)
@@ -133,7 +67,7 @@ static int shell_name_bytes(const char *text, const char *brace)
 }
 
 /* Warn about the first `${NAME}` of a string. Shells and Compose expand that form, but the bridge does not. */
-static void note_shell_syntax(bridge_decoder *d, const bridge_yaml_node *node, scope where)
+static void note_shell_syntax(bridge_decoder *d, const bridge_yaml_node *node, bridge_expansion expansion)
 {
         for (const char *at = node->text; (at = strchr(at, '{')); at++) {
                 int n = shell_name_bytes(node->text, at);
@@ -142,7 +76,7 @@ static void note_shell_syntax(bridge_decoder *d, const bridge_yaml_node *node, s
                         continue;
                 const char *fallback = at[1 + n] == ':' ? "|default:\"…\"" : "";
 
-                if (where == LITERAL)
+                if (expansion == BRIDGE_NOT_EXPANDED)
                         bridge_warn_node(d, node,
                                          "${%.*s} is not read from the environment; use a fixed value", n,
                                          at + 1);
@@ -177,31 +111,32 @@ static void note_placeholder(bridge_decoder *d, const bridge_yaml_node *node, bo
 }
 
 /* Recurses BRIDGE_YAML_DEPTH_MAX deep at most. */
-static void expand_tree(bridge_decoder *d, bridge_yaml_node *node, scope where)
+static void expand_tree(bridge_decoder *d, bridge_yaml_node *node, const bridge_schema_field *row)
 {
+        bridge_expansion expansion = row ? row->expansion : BRIDGE_EXPANDED;
         const bridge_yaml_node *key = node->first ? node->first->key : NULL;
         bool is_text = node->kind == BRIDGE_YAML_TEXT;
 
         if (is_text && !(node->key && strcmp(node->key->text, "jq") == 0))
-                note_shell_syntax(d, node, where);
-        if (is_text && (where == SETTING || where == LITERAL || where == BATCH))
-                note_placeholder(d, node, where != LITERAL);
+                note_shell_syntax(d, node, expansion);
+        if (is_text && (expansion == BRIDGE_EXPANDED || expansion == BRIDGE_NOT_EXPANDED))
+                note_placeholder(d, node, expansion == BRIDGE_EXPANDED);
         if (node->key && *node->key->text == '/') /* a JSON pointer in `rename` or `set` */
                 note_placeholder(d, node->key, false);
-        if (is_text && where < LITERAL)
+        if (is_text && (expansion == BRIDGE_EXPANDED || expansion == BRIDGE_EXPANDED_FOR_READER))
                 expand_text(d, node);
         if (key && strncmp(key->text, "env:", 4) == 0 && bridge_yaml_is_null(node->first))
                 bridge_report_node(d->report, node,
                                    "YAML reads {env:NAME} as a mapping; put the value in quotes");
         for (bridge_yaml_node *child = node->first; child; child = child->next)
-                expand_tree(d, child, scope_of(where, child));
+                expand_tree(d, child, bridge_row_of(row, node, child));
 }
 
 bool bridge_expand_environment(bridge_decoder *d, bridge_yaml_node *root)
 {
         unsigned errors_before = d->report->errors_n;
 
-        expand_tree(d, root, TOP);
+        expand_tree(d, root, &(bridge_schema_field){.section = &bridge_root_section});
         return bridge_all_well(d, errors_before);
 }
 

@@ -194,6 +194,19 @@ static bool is_misspelt(const bridge_schema_section *section, const bridge_yaml_
         return false;
 }
 
+const bridge_schema_field *bridge_row_of(const bridge_schema_field *row, const bridge_yaml_node *node,
+                                         const bridge_yaml_node *child)
+{
+        if (!row || !child->key || !(row->section || row->section_of))
+                return row;
+        const bridge_schema_section *section = row->section ? row->section : row->section_of(node);
+
+        for (size_t i = 0; i < section->fields_n; i++)
+                if (strcmp(section->fields[i].key, child->key->text) == 0)
+                        return &section->fields[i];
+        return NULL;
+}
+
 void bridge_read_section(bridge_decoder *d, const bridge_schema_section *section,
                          const bridge_yaml_node *node, void *object)
 {

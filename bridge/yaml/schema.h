@@ -58,6 +58,21 @@ typedef void (*bridge_read_fn)(bridge_decoder *d, const bridge_schema_field *fie
 typedef bool (*bridge_check_fn)(bridge_decoder *d, const bridge_schema_field *field,
                                 const bridge_yaml_node *node);
 
+/* What bridge_redact() shows of a value. */
+typedef enum bridge_shown {
+        BRIDGE_SHOWN_IF_PLAIN, /* only a number, a size, a duration, a boolean or one of `words` */
+        BRIDGE_SHOWN,
+        BRIDGE_SHOWN_ORIGIN, /* a URL's scheme, host and port */
+} bridge_shown;
+
+/* Who expands the placeholders of a value. */
+typedef enum bridge_expansion {
+        BRIDGE_EXPANDED, /* {env:NAME} is expanded before the reader runs; other placeholders cause a warning */
+        BRIDGE_EXPANDED_FOR_READER, /* likewise, but the reader handles the other placeholders */
+        BRIDGE_EXPANDED_BY_READER,  /* the reader gets the value as it is written */
+        BRIDGE_NOT_EXPANDED,        /* every placeholder causes a warning */
+} bridge_expansion;
+
 struct bridge_schema_field {
         const char *key;
         bridge_read_fn read;
@@ -70,6 +85,10 @@ struct bridge_schema_field {
         size_t items_max;         /* of lists whose `min` and `max` are those of an item */
         bridge_check_fn check;    /* texts and lists; NULL: none */
         const bridge_schema_section *section; /* nested sections only */
+        const bridge_schema_section *(*section_of)(
+                const bridge_yaml_node *map); /* instead, if the mapping decides */
+        bridge_shown shown;
+        bridge_expansion expansion;
 };
 
 /* The words of a row. */
@@ -98,6 +117,16 @@ struct bridge_schema_field {
  * missing, unless they are among those probably meant. */
 void bridge_read_section(bridge_decoder *d, const bridge_schema_section *section,
                          const bridge_yaml_node *node, void *object);
+
+/* The row for a child of `node`, whose own row is `row`. List items, and keys that the author chooses, share `row`. Returns NULL for an unknown key,
+ * or if `row` is NULL. */
+const bridge_schema_field *bridge_row_of(const bridge_schema_field *row, const bridge_yaml_node *node,
+                                         const bridge_yaml_node *child);
+
+/* The configuration as it is written, as JSON whose values are all strings. A value is *** unless its row lets it be shown. So is every value of an
+ * unknown key.
+ * Owns:   the result is yours; NULL: out of memory. */
+json_t *bridge_redact(const bridge_schema_section *section, const bridge_yaml_node *root);
 
 /* --- Readers, with the type of their target --------------------------------------------------- */
 

@@ -89,14 +89,6 @@ bool bridge_yaml_is_null(const bridge_yaml_node *node);
 /* "text", "a list" or "a mapping". */
 const char *bridge_yaml_kind_name(bridge_yaml_kind kind);
 
-/* --- redact.c ----------------------------------------------------------------------------------- */
-
-/* A configuration to be shown: as it was written, with *** for what may be a secret. It is JSON, in which all values are texts. What is shown
- * is listed in redact.c: a key that is not there, and all inside of it, is ***. So a key that is new, and one that somebody has made up, such as
- * a header's name, shows nothing by mistake. Of URLs, what is behind the host is left out.
- * Owns:   what it returns is yours; NULL: memory is out. */
-json_t *bridge_redact(const bridge_yaml_node *root);
-
 CEL_AUTO_WITH(bridge_yaml_node, bridge_yaml_node_free)
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/yaml/yaml.h"
+#include "bridge/config/sections.h"
 #include "test.h"
 
 #include <stdlib.h>
@@ -11,7 +11,7 @@ static void check(const char *yaml, const char *expected)
         cel_auto(bridge_yaml_node) *root = NULL;
 
         CHECK_INT(bridge_yaml_parse(yaml, strlen(yaml), &report, &root), 0);
-        json_t *json = bridge_redact(root);
+        json_t *json = bridge_redact(&bridge_root_section, root);
         CHECK(json != NULL);
         char *text = json_dumps(json, JSON_COMPACT | JSON_ENCODE_ANY);
         CHECK_STR(text, expected);
@@ -29,6 +29,12 @@ TEST(what_is_known_to_be_no_secret_is_shown_as_it_was_written)
               "{\"park\":{\"ladder\":[\"1s\",\"2s\"]},\"admin\":{\"listen\":\"unix:/x\"}}");
 }
 
+TEST(numbers_sizes_and_fixed_words_are_shown)
+{
+        check("{mem_max: 64MiB, routes: [{rate: {per_second: 5}, concurrency: {max: 8}, status: {409: ok}}]}",
+              "{\"mem_max\":\"64MiB\",\"routes\":[{\"rate\":{\"per_second\":\"5\"},\"concurrency\":{\"max\":\"8\"},\"status\":{\"409\":\"ok\"}}]}");
+}
+
 TEST(where_requests_come_in_is_shown_without_who_may_send_them)
 {
         check("http: {listen: '127.0.0.1:1', url: 'https://h', auth: {bearer: secret}}\n",
@@ -36,7 +42,7 @@ TEST(where_requests_come_in_is_shown_without_who_may_send_them)
         check("routes: [{from: {http: /a}}, {from: {http: {path: /b, signature: {scheme: stripe, secrets: "
               "[s]}}}}]\n",
               "{\"routes\":[{\"from\":{\"http\":\"/a\"}},{\"from\":{\"http\":{\"path\":\"/b\",\"signature\":{"
-              "\"scheme\":\"***\",\"secrets\":[\"***\"]}}}}]}");
+              "\"scheme\":\"stripe\",\"secrets\":[\"***\"]}}}}]}");
 }
 
 TEST(a_password_and_what_nobody_knows_is_not)
