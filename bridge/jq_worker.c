@@ -7,6 +7,7 @@
  * Both ways go frames: a byte of the kind, four of the length, most significant first, and the bytes. The first frame that comes is
  * the program, each other one an input; each is answered by one: '=' and what came of it, or '!' and why nothing did. */
 #include "bridge/text/long_integers.h"
+#include "lib/base/utf8.h"
 
 #include <jq.h>
 #include <stdbool.h>
@@ -126,8 +127,22 @@ static void refuse_result(jv result)
         jv_free(why);
 }
 
-/* Takes `result`. */
-static void write_result(jv result, const bridge_long_integers *integers)
+static bool is_utf8(const char *text, size_t n)
+{
+        uint32_t character;
+
+        for (size_t at = 0, step; at < n; at += step) {
+                step = (uint8_t)text[at] < 0x80
+                               ? 1
+                               : cel__utf8_read((const uint8_t *)text + at, n - at, &character);
+                if (step == 0)
+                        return false;
+        }
+        return true;
+}
+
+/* Takes `result`. libjq replaces the bytes of `input` that are not UTF-8 with U+FFFD. */
+static void write_result(jv result, const char *input, size_t input_n, const bridge_long_integers *integers)
 {
         jv text = jv_dump_string(result, 0);
         const char *bytes = jv_string_value(text);
@@ -136,19 +151,22 @@ static void write_result(jv result, const bridge_long_integers *integers)
 
         if (integers->n > 0 && !restored)
                 exit(EXIT_FAILURE); /* no memory: whoever started this starts another one */
-        write_frame('=', restored ? restored : bytes, n);
+        if (strstr(bytes, "\xef\xbf\xbd") && !is_utf8(input, input_n))
+                refuse("the body is not UTF-8, and jq would replace the invalid bytes");
+        else
+                write_frame('=', restored ? restored : bytes, n);
         free(restored);
         jv_free(text);
 }
 
 /* Takes `result`. */
-static void answer(jq_state *jq, jv result, const bridge_long_integers *integers)
+static void answer(jq_state *jq, jv result, const char *input, size_t n, const bridge_long_integers *integers)
 {
         jv more = jq_next(jq);
         bool is_last = !jv_is_valid(more) && !jv_invalid_has_msg(jv_copy(more));
 
         if (is_last) {
-                write_result(result, integers);
+                write_result(result, input, n, integers);
                 jv_free(more);
                 return;
         }
@@ -184,7 +202,7 @@ static void run(jq_state *jq, const char *input, size_t n, const bridge_long_int
         jv result = jq_next(jq);
 
         if (jv_is_valid(result))
-                answer(jq, result, integers);
+                answer(jq, result, input, n, integers);
         else
                 refuse_result(result);
 }

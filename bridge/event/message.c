@@ -142,7 +142,7 @@ int bridge_event_json(const bridge_event *event, bridge_text *room, const char *
         if (is_text && !n->body)
                 return CEL_EDECODE;
         if (is_text)
-                bridge_text_put_json(room, n->body, n->body_bytes);
+                bridge_text_put_json_verbatim(room, n->body, n->body_bytes);
         else if (event->keeps_tokens || !bridge_hide_tokens(*ret_json, *ret_n, BRIDGE_NO_TOKEN, room))
                 return 0;
         *ret_json = room->bytes;

@@ -85,6 +85,18 @@ static bool is_token(const char *secret, const char *sent)
         return n > 0 && n == strlen(sent) && bridge_is_same_secret(begin, sent, n);
 }
 
+/* The query's decoder has turned each "+" into a space, but senders paste base64 tokens into URLs without encoding them. */
+static int is_query_token(const char *secret, const char *sent)
+{
+        cel_auto_free char *literal = strdup(sent);
+
+        if (!literal)
+                return CEL_ENOMEM;
+        for (char *space = literal; (space = strchr(space, ' '));)
+                *space = '+';
+        return is_token(secret, sent) + is_token(secret, literal) > 0;
+}
+
 /* Check the credentials `sent`, or the signature if `sent` is NULL. Every secret is tried, so that timing does not reveal which secret matched. */
 static bool find_secret(cel_ctx *ctx, bridge_incoming *in, const char *sent)
 {
@@ -97,7 +109,9 @@ static bool find_secret(cel_ctx *ctx, bridge_incoming *in, const char *sent)
                 cel_auto(bridge_token) *token = NULL;
                 int r = bridge_token_cache_get(ctx, &guard->secrets[i].cache, NULL, &token);
 
-                if (r >= 0)
+                if (r >= 0 && sent && guard->config->kind == BRIDGE_GUARD_QUERY)
+                        r = is_query_token(token->value, sent);
+                else if (r >= 0)
                         r = sent ? is_token(token->value + scheme_n, sent)
                                  : bridge_webhook_is_signed(in, token->value);
                 if (r < 0)

@@ -43,11 +43,14 @@ static void put_outlet(cel_ctx *ctx, bridge_outlet *outlet)
                 close_outlet(ctx, outlet);
 }
 
-static int get_outlet(cel_ctx *ctx, bridge_entries *entries, const char *written, bridge_outlet **ret_outlet)
+static int get_outlet(cel_ctx *ctx, bridge_entries *entries, const bridge_entry_config *config,
+                      bridge_outlet **ret_outlet)
 {
+        const char *written = config->transport->brokers->written;
         bridge_outlet *outlet = entries->outlets;
 
-        while (outlet && strcmp(outlet->written, written) != 0)
+        while (outlet &&
+               (strcmp(outlet->written, written) != 0 || outlet->keeps_order != config->split.is_on))
                 outlet = outlet->next;
         if (outlet) {
                 outlet->refs++;
@@ -59,12 +62,13 @@ static int get_outlet(cel_ctx *ctx, bridge_entries *entries, const char *written
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         *outlet = (bridge_outlet){.refs = 1,
                                   .entries = entries,
+                                  .keeps_order = config->split.is_on,
                                   .written = strdup(written),
                                   .replies.journal = entries->fleet->journal};
         cel__list_init(&outlet->replies.waits);
         int r = outlet->written ? bridge_transport_open(ctx, written, &outlet->transport)
                                 : cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        if (r >= 0 && (r = cel_transport_isolate(outlet->transport)) < 0)
+        if (r >= 0 && !outlet->keeps_order && (r = cel_transport_isolate(outlet->transport)) < 0)
                 cel_fail(ctx, r, "out of memory");
         if (r < 0) {
                 cel_transport_free(outlet->transport);
@@ -109,6 +113,8 @@ void bridge_entry_set_unref(cel_ctx *ctx, bridge_entry_set *set)
                 bridge_guard_fini(&set->all[i].guard);
                 bridge_tally_unref(set->all[i].tally);
                 bridge_jq_free(set->all[i].jq);
+                cel_mutex_free(set->all[i].converting);
+                cel_mutex_free(set->all[i].publishing);
                 cel_notifier_free(set->all[i].notifier);
                 cel_rpc_client_free(set->all[i].rpc);
                 put_outlet(ctx, set->all[i].outlet);
@@ -146,10 +152,13 @@ static int open_route(cel_ctx *ctx, bridge_entries *entries, bridge_entry_set *s
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         if (before)
                 before->refs++;
-        int r = get_outlet(ctx, entries, config->transport->brokers->written, &entry->outlet);
+        int r = get_outlet(ctx, entries, config, &entry->outlet);
         if (r >= 0)
                 r = bridge_guard_init(ctx, &entry->guard, &config->guard, config->name, &entries->secrets);
         if (r >= 0 && config->transform.jq && bridge_jq_new(config->transform.jq, &entry->jq) < 0)
+                r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        if (r >= 0 && config->split.is_on &&
+            (cel_mutex_new(&entry->converting) < 0 || cel_mutex_new(&entry->publishing) < 0))
                 r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
         if (r >= 0 && config->event_type)
                 r = make_notifier(ctx, entry);
@@ -237,7 +246,7 @@ void bridge_entries_declare(cel_ctx *ctx, bridge_entries *entries, const bridge_
 
                 if (!entry.config->queue || !entry.config->declares)
                         continue;
-                int r = get_outlet(ctx, entries, entry.config->transport->brokers->written, &entry.outlet);
+                int r = get_outlet(ctx, entries, entry.config, &entry.outlet);
                 if (r >= 0)
                         r = cel_transport_ready(ctx, entry.outlet->transport);
                 if (r >= 0) /* if this fails, the first request declares the queue */

@@ -28,11 +28,14 @@
 #include <celadon/text.h>
 
 /* The connection on which inbound routes publish to one broker. It is separate from the consumers' connection, because RabbitMQ throttles busy
- * publishers, and dead letters must not wait behind them. */
+ * publishers, and dead letters must not wait behind them.
+ *
+ * Routes with `split` have another connection, with a single channel, because RabbitMQ keeps the order of messages only within a channel. */
 typedef struct bridge_outlet {
         struct bridge_outlet *next;
         struct bridge_entries *entries; /* borrowed; has this outlet in its list */
         unsigned refs;
+        bool keeps_order;         /* for routes with `split` */
         char *written;            /* owned; the broker's URL, see transport_url.h; never print it */
         cel_transport *transport; /* owned */
         cel_time away_since;      /* when the connection was found down; 0: it is up */
@@ -65,9 +68,11 @@ typedef struct bridge_entry {
         bridge_jq *jq;                     /* owned; NULL unless the route has a jq program */
         unsigned waiting;                  /* requests that wait for jq, the broker or a reply */
         unsigned publishers;               /* extra tasks that publish the elements of split requests */
-        size_t result_bytes;               /* size of the largest recent RPC result */
-        char refusal[300];                 /* why the broker denies the route's messages, or "" */
-        bridge_problem refused;            /* the error that requests get during the denial */
+        cel_mutex *converting,
+                *publishing;    /* owned; the turns of large split requests; NULL without `split` */
+        size_t result_bytes;    /* size of the largest recent RPC result */
+        char refusal[300];      /* why the broker denies the route's messages, or "" */
+        bridge_problem refused; /* the error that requests get during the denial */
         cel_time refused_at;
 } bridge_entry;
 

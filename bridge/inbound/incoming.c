@@ -4,6 +4,7 @@
 #include "base/uuid.h"
 #include "bridge/route/journal.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -163,9 +164,13 @@ __attribute__((noinline)) static void log_answer(const bridge_incoming *in, int 
         if (outcome->problem &&
             !bridge_may_log(fleet->journal, is_failure ? BRIDGE_LOG_REQUEST : BRIDGE_LOG_REQUEST_INFO))
                 return;
-        cel_log(level, NULL, "BRIDGE-REQUEST", "route=%s method=%s status=%d code=%s ms=%lld id=%s%s%s",
+        char dropped[32] = "";
+
+        if (!outcome->problem && in->entry && bridge_incoming_count(in, true) > 0)
+                snprintf(dropped, sizeof(dropped), " dropped=%zu", bridge_incoming_count(in, true));
+        cel_log(level, NULL, "BRIDGE-REQUEST", "route=%s method=%s status=%d code=%s ms=%lld%s id=%s%s%s",
                 in->entry ? in->entry->config->name : "", method ? method : "", status,
-                bridge_problem_code(outcome->problem), (long long)ms, bridge_log_text(in->id).text,
+                bridge_problem_code(outcome->problem), (long long)ms, dropped, bridge_log_text(in->id).text,
                 why ? ": " : "", why ? why : "");
 }
 

@@ -4,7 +4,9 @@
  *
  * Design notes. All messages are made before the first is published. Otherwise an invalid element would make the sender retry for ever, and each
  * retry would store the earlier elements again. cel_publish() waits for its confirm, so several tasks publish: one after the other, thousands of
- * confirms from a disk would exceed the route's `timeout`. */
+ * confirms from a disk would exceed the route's `timeout`. The tasks publish in the array's order on one channel, see bridge_outlet.
+ *
+ * Large requests are converted one at a time, and published one at a time. If they shared jq or the broker evenly, all would time out together. */
 #include "bridge/inbound/incoming.h"
 
 #include "base/json.h"
@@ -15,6 +17,7 @@
 enum {
         PUBLISHERS_PER_REQUEST_MAX = 128,
         PUBLISHERS_PER_ROUTE_MAX = 1024,
+        SMALL_ELEMENTS_MAX = 16, /* of a request that is converted without waiting for older requests */
         ELEMENTS_PER_YIELD = 64,
         INDEX_BYTES = sizeof("-9999") - 1, /* of an element's id */
 };
@@ -100,15 +103,16 @@ static bool make_element(cel_ctx *ctx, const bridge_incoming *in, const cel__jso
 }
 
 /* The request fails as this element has failed. */
-static bool fail_with_element(bridge_incoming *in, bridge_incoming *element)
+static bool fail_with_element(bridge_incoming *in, bridge_incoming *element, const char *suffix)
 {
         const bridge_entry_outcome *outcome = &element->outcome;
 
         in->outcome.status = outcome->status;
         if (outcome->reason.n > 0)
                 bridge_text_puts(&in->outcome.reason, outcome->reason.bytes);
-        return bridge_problem_set(in, outcome->problem, "element %zu%s%s", (size_t)(element - in->elements),
-                                  outcome->detail ? ": " : "", outcome->detail ? outcome->detail : "");
+        return bridge_problem_set(in, outcome->problem, "element %zu%s%s%s", (size_t)(element - in->elements),
+                                  outcome->detail ? ": " : "", outcome->detail ? outcome->detail : "",
+                                  suffix);
 }
 
 /* Templates and transforms can make the messages much larger than the request. */
@@ -119,6 +123,45 @@ static bool reserve_for_elements(cel_ctx *ctx, bridge_incoming *in, size_t bytes
                         in, BRIDGE_PROBLEM_TOO_LARGE,
                         "the messages of this request would need more than half of \"mem_max\"");
         return bytes <= BRIDGE_ROOM_SMALL_BYTES || bridge_entry_reserve(ctx, in, in->body.n + bytes);
+}
+
+/* Large requests get their turns in the order of arrival. */
+static bool await_older_requests(cel_ctx *ctx, bridge_incoming *in, cel_mutex *turn)
+{
+        int r = cel_mutex_lock(ctx, turn);
+
+        return r >= 0 ||
+               bridge_problem_set(in, r == CEL_ECANCELED ? BRIDGE_PROBLEM_STOPPING : BRIDGE_PROBLEM_BUSY,
+                                  "older arrays occupied the route until its \"timeout\"");
+}
+
+static bool make_elements(cel_ctx *ctx, bridge_incoming *in, cel__json_reader *reader, size_t n)
+{
+        size_t bytes = n * sizeof(*in->elements);
+        bool has_turn = ctx && n > SMALL_ELEMENTS_MAX, is_good = true;
+
+        if (has_turn && !await_older_requests(ctx, in, in->entry->converting))
+                return false;
+        while (is_good && in->elements_n < n && next_element(reader)) {
+                bridge_incoming *element = &in->elements[in->elements_n++];
+
+                is_good = make_element(ctx, in, &reader->value, element) ||
+                          fail_with_element(in, element, "");
+                bytes += element->body.size + element->transformed.size + element->message.whole.size +
+                         element->message.header_bytes;
+                /* Never wait for memory during the turn: a request that waits for the turn may hold that memory. */
+                if (has_turn && in->share.room->bytes - in->share.bytes + in->body.n + bytes >
+                                        in->share.room->bytes_max) {
+                        cel_mutex_unlock(ctx, in->entry->converting);
+                        has_turn = false;
+                }
+                is_good = is_good && reserve_for_elements(ctx, in, bytes);
+                if (ctx && in->elements_n % ELEMENTS_PER_YIELD == 0)
+                        cel_yield(ctx); /* publishing notices a deadline or a cancellation */
+        }
+        if (has_turn)
+                cel_mutex_unlock(ctx, in->entry->converting);
+        return is_good;
 }
 
 bool bridge_entry_split(cel_ctx *ctx, bridge_incoming *in)
@@ -139,69 +182,78 @@ bool bridge_entry_split(cel_ctx *ctx, bridge_incoming *in)
         in->elements = n > 0 ? malloc(bytes) : NULL;
         if (n > 0 && !in->elements)
                 return bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
-        while (in->elements_n < n && next_element(&reader)) {
-                bridge_incoming *element = &in->elements[in->elements_n++];
-
-                if (!make_element(ctx, in, &reader.value, element))
-                        return fail_with_element(in, element);
-                bytes += element->body.size + element->transformed.size + element->message.whole.size +
-                         element->message.header_bytes;
-                if (!reserve_for_elements(ctx, in, bytes))
-                        return false;
-                if (ctx && in->elements_n % ELEMENTS_PER_YIELD == 0)
-                        cel_yield(ctx); /* publishing notices a deadline or a cancellation */
-        }
-        return true;
+        return make_elements(ctx, in, &reader, n);
 }
 
 /* --- Publishing ------------------------------------------------------------------------------- */
 
 typedef struct publishing {
-        bridge_incoming *in;     /* borrowed */
-        size_t next, stored;     /* the index of the next element; the number of confirmed messages */
-        bridge_incoming *failed; /* borrowed; the first element that failed, or NULL */
+        bridge_incoming *in;         /* borrowed */
+        size_t next, stored;         /* the index of the next element; the number of confirmed messages */
+        bridge_incoming *unroutable; /* borrowed; the first element without a queue, or NULL */
+        bridge_incoming *failed;     /* borrowed; the first element with another failure, or NULL */
 } publishing;
+
+/* Returns false if no element is left to publish. */
+static bool publish_next_element(cel_ctx *ctx, publishing *p)
+{
+        while (p->next < p->in->elements_n && p->in->elements[p->next].is_dropped)
+                p->next++;
+        if (p->failed || p->next == p->in->elements_n)
+                return false;
+        bridge_incoming *element = &p->in->elements[p->next++];
+        const bridge_entry_outcome *outcome = &element->outcome;
+
+        bridge_entry_publish(ctx, element);
+        p->stored += !outcome->problem;
+        p->in->outcome.maybe_stored |= !outcome->problem || outcome->maybe_stored;
+        bool is_unroutable = outcome->problem == BRIDGE_PROBLEM_NO_QUEUE ||
+                             outcome->problem == BRIDGE_PROBLEM_NO_SERVER;
+        bridge_incoming **first = is_unroutable ? &p->unroutable : &p->failed;
+
+        if (outcome->problem && (!*first || element < *first))
+                *first = element;
+        return true;
+}
 
 static int publish_next_elements(cel_ctx *ctx, void *arg)
 {
-        publishing *p = arg;
-
-        while (!p->failed && p->next < p->in->elements_n) {
-                bridge_incoming *element = &p->in->elements[p->next++];
-
-                if (element->is_dropped)
-                        continue;
-                bridge_entry_publish(ctx, element);
-                p->stored += !element->outcome.problem;
-                p->in->outcome.maybe_stored |= !element->outcome.problem || element->outcome.maybe_stored;
-                if (element->outcome.problem && !p->failed)
-                        p->failed = element;
-        }
+        while (publish_next_element(ctx, arg))
+                continue;
         return 0;
 }
 
 void bridge_entry_publish_elements(cel_ctx *ctx, bridge_incoming *in)
 {
         size_t n = bridge_incoming_count(in, false);
+        bool needs_turn = n > PUBLISHERS_PER_REQUEST_MAX;
         publishing p = {.in = in};
         cel_scope *scope = NULL;
         unsigned tasks = 0;
+        char stored[80];
 
+        if (needs_turn && !await_older_requests(ctx, in, in->entry->publishing))
+                return;
+        /* The first message may have to declare the queue, and no other message may overtake it meanwhile. */
+        publish_next_element(ctx, &p);
         /* Without extra tasks, the request's own task publishes all messages. */
-        if (n > 1 && cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope) >= 0)
-                while (tasks + 1 < n && tasks + 1 < PUBLISHERS_PER_REQUEST_MAX &&
-                       in->entry->publishers + tasks < PUBLISHERS_PER_ROUTE_MAX &&
+        if (n > 2 && cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope) >= 0)
+                while (tasks + 2 < n && tasks + 1 < PUBLISHERS_PER_REQUEST_MAX &&
+                       (needs_turn || in->entry->publishers + tasks < PUBLISHERS_PER_ROUTE_MAX) &&
                        cel_spawn(ctx, scope, NULL, publish_next_elements, &p, NULL) >= 0)
                         tasks++;
         in->entry->publishers += tasks;
         publish_next_elements(ctx, &p);
+        if (needs_turn) /* the next request need not wait for the last confirms */
+                cel_mutex_unlock(ctx, in->entry->publishing);
         if (scope)
                 cel_scope_close(ctx, scope);
         in->entry->publishers -= tasks;
         if (p.stored == n)
                 return;
-        if (p.failed->outcome.problem == BRIDGE_PROBLEM_STOPPING &&
+        if (p.failed && p.failed->outcome.problem == BRIDGE_PROBLEM_STOPPING &&
             !cel_ctx_canceled(ctx)) /* the deadline has cancelled the task */
                 bridge_problem_set(p.failed, BRIDGE_PROBLEM_UNCONFIRMED, NULL);
-        fail_with_element(in, p.failed);
+        snprintf(stored, sizeof(stored), "; the broker confirmed %zu of %zu messages", p.stored, n);
+        fail_with_element(in, p.failed ? p.failed : p.unroutable, stored);
 }

@@ -6,6 +6,7 @@
 #include "base/utf8.h"
 #include "bridge/event/redact_context.h"
 #include "bridge/verdict/attempts.h"
+#include "wire/compress.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -296,13 +297,30 @@ void bridge_answer_text(const bridge_target_config *to, const char *credentials,
         snprintf(ret_text, BRIDGE_ANSWER_TEXT_BYTES, "%.*s", BRIDGE_ANSWER_TEXT_BYTES - 1, line);
 }
 
-bool bridge_request_mentions(const cel_http_request *request, const char *words)
+static bool contains(const void *bytes, size_t bytes_n, const char *words)
 {
         size_t n = strlen(words);
 
-        for (size_t at = 0; at + n <= request->body_bytes; at++)
-                if (strncasecmp((const char *)request->body + at, words, n) == 0)
+        for (size_t at = 0; at + n <= bytes_n; at++)
+                if (strncasecmp((const char *)bytes + at, words, n) == 0)
                         return true;
+        return false;
+}
+
+bool bridge_request_mentions(const cel_http_request *request, const char *words)
+{
+        enum { PLAIN_BYTES_MAX = 128 * 1024 * 1024 }; /* the largest `max_message` */
+        cel__buf plain;
+        char why[160];
+
+        cel__buf_init(&plain, PLAIN_BYTES_MAX);
+        bool is_in_body =
+                cel__decompress("gzip", request->body, request->body_bytes, &plain, why, sizeof(why)) >= 0
+                        ? contains(cel__buf_head(&plain), cel__buf_used(&plain), words)
+                        : contains(request->body, request->body_bytes, words);
+        cel__buf_fini(&plain);
+        if (is_in_body)
+                return true;
         for (size_t i = 0; i < request->headers_n; i++)
                 if (strcasestr(request->headers[i].value, words))
                         return true;

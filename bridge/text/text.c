@@ -155,7 +155,7 @@ void bridge_text_put_base64(bridge_text *text, const void *bytes, size_t n)
 }
 
 /* The one character at `bytes`; returns how many bytes it has. */
-static size_t put_json_character(bridge_text *text, const char *bytes, size_t n)
+static size_t put_json_character(bridge_text *text, const char *bytes, size_t n, bool replaces)
 {
         static const char controls[] = "\b\f\n\r\t", letters[] = "bfnrt";
         uint32_t character;
@@ -163,7 +163,7 @@ static size_t put_json_character(bridge_text *text, const char *bytes, size_t n)
         unsigned char c = (unsigned char)*bytes;
         const char *control = c ? strchr(controls, c) : NULL;
 
-        if (whole == 0)
+        if (whole == 0 && replaces)
                 bridge_text_puts(text, "\xEF\xBF\xBD");
         else if (c == '"' || c == '\\')
                 bridge_text_put(text, (char[]){'\\', (char)c}, 2);
@@ -172,7 +172,7 @@ static size_t put_json_character(bridge_text *text, const char *bytes, size_t n)
         else if (c < 0x20)
                 bridge_text_printf(text, "\\u%04x", c);
         else
-                bridge_text_put(text, bytes, whole);
+                bridge_text_put(text, bytes, whole ? whole : 1);
         return whole ? whole : 1;
 }
 
@@ -181,7 +181,7 @@ static bool is_plain_in_json(char c)
         return c >= 0x20 && c < 0x7F && c != '"' && c != '\\';
 }
 
-void bridge_text_put_json(bridge_text *text, const char *bytes, size_t n)
+static void put_json(bridge_text *text, const char *bytes, size_t n, bool replaces)
 {
         const char *end = bytes + n;
 
@@ -192,9 +192,19 @@ void bridge_text_put_json(bridge_text *text, const char *bytes, size_t n)
                 while (run < end && is_plain_in_json(*run))
                         run++;
                 bridge_text_put(text, bytes, (size_t)(run - bytes));
-                bytes = run < end ? run + put_json_character(text, run, (size_t)(end - run)) : end;
+                bytes = run < end ? run + put_json_character(text, run, (size_t)(end - run), replaces) : end;
         }
         bridge_text_put(text, "\"", 1);
+}
+
+void bridge_text_put_json(bridge_text *text, const char *bytes, size_t n)
+{
+        put_json(text, bytes, n, true);
+}
+
+void bridge_text_put_json_verbatim(bridge_text *text, const char *bytes, size_t n)
+{
+        put_json(text, bytes, n, false);
 }
 
 void bridge_text_put_member(bridge_text *text, const char *name, const char *value)

@@ -39,6 +39,9 @@ void bridge_text_put_base64(bridge_text *text, const void *bytes, size_t n);
 /* A JSON string of it, with its quotes. What is not UTF-8 becomes U+FFFD. */
 void bridge_text_put_json(bridge_text *text, const char *bytes, size_t n);
 
+/* The same, but bytes that are not UTF-8 stay, so that celadon-jq can detect them. */
+void bridge_text_put_json_verbatim(bridge_text *text, const char *bytes, size_t n);
+
 /* A member of a JSON object, and what stands before it: a comma, or the brace if the text is empty. */
 void bridge_text_put_member(bridge_text *text, const char *name, const char *value);
 

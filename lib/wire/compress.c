@@ -105,6 +105,9 @@ static outcome zlib_step(job *j)
         zlib->avail_out = room;
         int r = inflate(zlib, Z_NO_FLUSH);
         advance(j, in - zlib->avail_in, room - zlib->avail_out);
+        if (r == Z_STREAM_END && j->in_bytes >= 2 && j->in[0] == 0x1f &&
+            j->in[1] == 0x8b) /* another gzip member, RFC 1952 */
+                return inflateReset(zlib) == Z_OK ? MORE : BROKEN;
         if (r == Z_STREAM_END)
                 return END;
         if (r == Z_MEM_ERROR)

@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Arrays keep every event, once and in order, in any combination of features."""
+
+import concurrent.futures
+import gzip
+import hmac
+import json
+import os
+import random
+
+import pytest
+
+from parts import Client, bridge_config
+from parts.waiting import poll
+from test_bridge_entry_convert import bodies, inbound
+
+
+@pytest.mark.sanitized
+def test_an_unroutable_element_does_not_stop_the_array(bus, ask):
+    bus.bind_queue('bound', exchange='shop', keys=['bound'], durable=True)
+    route = {'name': 'r', 'from': {'http': {'path': '/r', 'split': True}}, 'to': {'exchange': 'shop', 'routing_key': '{json:/key}', 'timeout': '1m'}}
+    bridge, client = ask(bus.url(), route)
+    events = [{'n': n, 'key': 'unbound' if n in (10, 200) else 'bound'} for n in range(400)]
+    status, response, _ = client.send('/r', json.dumps(events))
+    assert (status, response['code'], response['stored']) == (404, 'no_queue', 'perhaps')
+    assert response['detail'].startswith('element 10: ') and response['detail'].endswith('398 of 400 messages')
+    assert bodies(bus.take('bound')) == [event for event in events if event['key'] == 'bound']
+    assert bridge.drain() == 0
+
+
+@pytest.mark.sanitized
+def test_no_input_is_changed_or_dropped_in_silence(bus, ask, tmp_path):
+    (tmp_path / 'token').write_text('a+b+c')
+    bridge, client = ask(bus.url(), inbound('jq', to={'transform': {'jq': '.a? // .'}}),
+                         inbound('query', {'auth': {'query': {'name': 'k', 'value': f'file:{tmp_path}/token'}}}),
+                         inbound('some', {'split': True}, match=['json:/n gt 0'], on_unmatched='ack'), log={'outcomes': 'all'})
+    assert [client.send('/jq', body)[0] for body in (b'{"a": "\xff"}', b'caf\xe9', '{"a": "\ufffd"}'.encode())] == [400, 400, 202]
+    assert [client.send(f'/query?k={token}')[0] for token in ('a+b+c', 'a%2Bb%2Bc', 'a+b', 'a-b-c', '+++++', '')] == [202, 202, 401, 401, 401, 401]
+    assert client.send('/some', b'[{"n": 0}, {"n": 1}, {"n": 0}]')[0] == 202
+    assert bridge.drain() == 0
+    assert ' dropped=2 ' in repr(bridge.log.items())
+
+
+def draw_route(rng, name, secret):
+    """An inbound route, and the features that it has."""
+    features = {feature for feature in ('split', 'match', 'jq', 'set', 'signature', 'gzip', 'batch', 'compression') if rng.random() < 0.6}
+    http, to, settings = {}, {'timeout': '1m'}, {}
+    if 'split' in features:
+        http['split'] = '/events'
+    if 'signature' in features:
+        http['signature'] = {'header': 'X-Signature', 'secrets': f'file:{secret}'}
+    if 'match' in features:
+        settings = {'match': ['json:/keep eq yes'], 'on_unmatched': 'ack'}
+    if 'jq' in features:
+        to['transform'] = {'jq': '. + {added: "x"}'}
+    elif 'set' in features:
+        to['transform'] = {'set': {'/added': 'x'}}
+    else:
+        features -= {'gzip'} if 'split' not in features else set()  # the message would stay compressed
+    return inbound(name, http, to, **settings), features
+
+
+def post_events(port, name, features, events):
+    """Returns the events that must arrive."""
+    client = Client(port)
+    for document in [{'events': events}] if 'split' in features else events:
+        body, headers = json.dumps(document, ensure_ascii=False).encode(), {'Content_Type': 'application/json'}
+        if 'gzip' in features:
+            body, headers['Content_Encoding'] = gzip.compress(body[:9]) + gzip.compress(body[9:]), 'gzip'
+        if 'signature' in features:
+            headers['X_Signature'] = hmac.new(b'sesame', body, 'sha256').hexdigest()
+        assert client.send(f'/{name}', body, **headers)[0] == 202, features
+    added = {'added': 'x'} if features & {'jq', 'set'} else {}
+    return [{**event, **added} for event in events if 'match' not in features or event['keep'] == 'yes']
+
+
+@pytest.mark.sanitized
+def test_combined_features_keep_each_event_unchanged_and_in_order(bus, ask, api, start_bridge, tmp_path):
+    seed = int(os.environ.get('CELADON_SEED', random.randrange(2**32)))
+    print(f'CELADON_SEED={seed}')
+    rng = random.Random(seed)
+    (tmp_path / 'secret').write_text('sesame')
+    drawn = {f'r{i}': draw_route(rng, f'r{i}', tmp_path / 'secret') for i in range(8)}
+    bridge, client = ask(bus.url(), *(route for route, _ in drawn.values()))
+    posts = {}
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        for name, (_, features) in drawn.items():
+            events = [{'route': name, 'n': n, 'id': rng.randrange(2**63), 'keep': rng.choice(['yes', 'yes', 'no']), 'text': 'é"\n' * rng.randrange(200)}
+                      for n in range(rng.choice([3, 20, 150]) if 'split' in features else 5)]
+            posts[name] = pool.submit(post_events, client.port, name, features, events)
+    ledger = {name: post.result() for name, post in posts.items()}
+    assert bridge.drain() == 0
+
+    arrived = {name: [] for name in drawn}
+
+    def record(request):
+        document = json.loads(gzip.decompress(request.body) if request.body[:2] == b'\x1f\x8b' else request.body)
+        for event in document if isinstance(document, list) else [document]:
+            arrived[event['route']].append(event)
+        return 200
+
+    api.respond = record
+    batched = {name for name, (_, features) in drawn.items() if 'batch' in features}
+    routes = [{'name': name, 'from': {'queue': name}, 'to': {'url': api.url, 'compression': 'gzip' if 'compression' in features else 'none'},
+               **({'batch': {'count': 7}} if name in batched else {'concurrency': 1})} for name, (_, features) in drawn.items()]
+    sender = start_bridge(bridge_config(bus.url(), *routes)).ready()
+    poll(lambda: all(len(arrived[name]) >= len(ledger[name]) for name in ledger), 'all events')
+    assert sender.drain() == 0
+    for name in batched:  # batches are sent in parallel
+        arrived[name].sort(key=lambda event: event['n'])
+    assert arrived == ledger
