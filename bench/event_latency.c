@@ -7,8 +7,10 @@
  *                                                                       events come back as POST requests to that port
  *     event_latency URL EXCHANGE KEY QUEUE EVENTS PER-SECOND consumer   publishes and consumes them itself
  *
+ * A number after `sink` is the percentage of requests that fail at random.
+ *
  * Prints p50 and p99 in microseconds, of which the first tenth warms up and does not count, and how many events a second were
- * brought, from the first to the last of them. */
+ * brought, from the first to the last of them. Then prints the numbers of failed requests and of duplicates. */
 #include "events.h"
 #include "sink.h"
 
@@ -25,6 +27,7 @@ typedef struct run {
         long events;
         double per_second;
         double *published, *took; /* seconds, for each event */
+        long fail_percent, remaining, failed, duplicates;
 } run;
 
 static double seconds_now(void)
@@ -43,6 +46,7 @@ static void wait_until(double seconds)
         clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &t, NULL);
 }
 
+/* Returns the open connection: closing it now could lose the last events, which are not confirmed. */
 static void *publish_all(void *arg)
 {
         run *r = arg;
@@ -54,17 +58,24 @@ static void *publish_all(void *arg)
                 r->published[i] = seconds_now();
                 events_publish(conn, r->argv[1], r->argv[2], i);
         }
-        peer_expect(amqp_connection_close(conn, AMQP_REPLY_SUCCESS), "close");
-        amqp_destroy_connection(conn);
-        return NULL;
+        return conn;
 }
 
-static void arrived(long number, void *arg)
+static bool arrived(long number, void *arg)
 {
         run *r = arg;
 
-        if (number < r->events)
+        if (random() % 100 < r->fail_percent) {
+                r->failed++;
+                return false;
+        }
+        if (number >= r->events || r->took[number] > 0) {
+                r->duplicates++;
+        } else {
                 r->took[number] = seconds_now() - r->published[number];
+                r->remaining--;
+        }
+        return true;
 }
 
 /* They come in the order in which they were published. */
@@ -72,11 +83,7 @@ static void consume_all(run *r)
 {
         amqp_connection_state_t conn = peer_connect(r->argv[0]);
 
-        amqp_basic_qos(conn, PEER_CHANNEL, 0, PREFETCH, 0);
-        peer_expect(amqp_get_rpc_reply(conn), "set the prefetch count");
-        amqp_basic_consume(conn, PEER_CHANNEL, amqp_cstring_bytes(r->argv[3]), amqp_empty_bytes, 0, 0, 0,
-                           amqp_empty_table);
-        peer_expect(amqp_get_rpc_reply(conn), "consume");
+        peer_consume(conn, r->argv[3], PREFETCH);
         for (long i = 0; i < r->events; i++) {
                 amqp_envelope_t envelope;
 
@@ -106,25 +113,33 @@ static void print_results(run *r)
                 if (r->published[i] + r->took[i] > ended)
                         ended = r->published[i] + r->took[i];
         qsort(took, (size_t)n, sizeof(*took), compare);
-        printf("%.1f %.1f %.1f\n", took[n / 2] * 1e6, took[n * 99 / 100] * 1e6,
-               (double)r->events / (ended - r->published[0]));
+        printf("%.1f %.1f %.1f %ld %ld\n", took[n / 2] * 1e6, took[n * 99 / 100] * 1e6,
+               (double)r->events / (ended - r->published[0]), r->failed, r->duplicates);
 }
 
 int main(int argc, char **argv)
 {
         pthread_t publisher;
+        void *publishing;
         int fd = -1;
 
-        if (argc != 8) {
-                fprintf(stderr, "usage: %s URL EXCHANGE KEY QUEUE EVENTS PER-SECOND sink|consumer\n",
+        if (argc != 8 && argc != 9) {
+                fprintf(stderr,
+                        "usage: %s URL EXCHANGE KEY QUEUE EVENTS PER-SECOND sink [PERCENT]|consumer\n",
                         argv[0]);
                 return 2;
         }
         run r = {.argv = argv + 1, .events = atol(argv[5]), .per_second = atof(argv[6])};
+        r.remaining = r.events;
+        r.fail_percent = argc == 9 ? atol(argv[8]) : 0;
         r.published = calloc((size_t)r.events, sizeof(double));
         r.took = calloc((size_t)r.events, sizeof(double));
         if (!r.published || !r.took)
                 return 1;
+        amqp_connection_state_t conn = peer_connect(argv[1]);
+        events_declare(conn, argv[2], argv[3], argv[4]);
+        amqp_connection_close(conn, AMQP_REPLY_SUCCESS);
+        amqp_destroy_connection(conn);
         if (strcmp(argv[7], "sink") == 0) {
                 printf("%d\n", sink_listen(&fd));
                 fflush(stdout);
@@ -132,10 +147,12 @@ int main(int argc, char **argv)
         }
         pthread_create(&publisher, NULL, publish_all, &r);
         if (fd >= 0)
-                sink_serve(fd, r.events, arrived, &r);
+                sink_serve(fd, &r.remaining, arrived, &r);
         else
                 consume_all(&r);
-        pthread_join(publisher, NULL);
+        pthread_join(publisher, &publishing);
+        amqp_connection_close(publishing, AMQP_REPLY_SUCCESS);
+        amqp_destroy_connection(publishing);
         print_results(&r);
         return 0;
 }

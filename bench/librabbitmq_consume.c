@@ -18,15 +18,6 @@ static double seconds_now(void)
         return (double)t.tv_sec + (double)t.tv_nsec * 1e-9;
 }
 
-static void start_consuming(amqp_connection_state_t conn, const char *queue, uint16_t prefetch)
-{
-        amqp_basic_qos(conn, PEER_CHANNEL, 0, prefetch, 0);
-        peer_expect(amqp_get_rpc_reply(conn), "set the prefetch count");
-        amqp_basic_consume(conn, PEER_CHANNEL, amqp_cstring_bytes(queue), amqp_empty_bytes, 0, 0, 0,
-                           amqp_empty_table);
-        peer_expect(amqp_get_rpc_reply(conn), "consume");
-}
-
 /* Consume `n` messages; returns the seconds it took. */
 static double consume(amqp_connection_state_t conn, long n)
 {
@@ -59,7 +50,7 @@ int main(int argc, char **argv)
         sigprocmask(SIG_BLOCK, &ending, NULL);
 
         amqp_connection_state_t conn = peer_connect(argv[1]);
-        start_consuming(conn, argv[2], (uint16_t)atoi(argv[4]));
+        peer_consume(conn, argv[2], (uint16_t)atoi(argv[4]));
         printf("%.6f\n", consume(conn, atol(argv[3])));
         fflush(stdout);
         sigwait(&ending, &which);

@@ -8,6 +8,7 @@ rabbitmq_deps = [dependency('librabbitmq'), dependency('jansson'), dependency('t
 executable('fill_queue', 'fill_queue.c', 'events.c', 'peer.c', dependencies: rabbitmq_deps)
 executable('event_latency', 'event_latency.c', 'events.c', 'peer.c', 'sink.c', dependencies: rabbitmq_deps)
 executable('librabbitmq_consume', 'librabbitmq_consume.c', 'peer.c', dependencies: rabbitmq_deps)
+executable('forwarder', 'forwarder.c', 'peer.c', dependencies: rabbitmq_deps)
 executable('slow_api', 'slow_api.c', dependencies: dependency('openssl'))
 
 # What bench/rpc, bench/agents and bench/soak run.

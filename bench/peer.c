@@ -52,3 +52,12 @@ amqp_connection_state_t peer_connect(const char *url)
         free(parts);
         return conn;
 }
+
+void peer_consume(amqp_connection_state_t conn, const char *queue, uint16_t prefetch)
+{
+        amqp_basic_qos(conn, PEER_CHANNEL, 0, prefetch, 0);
+        peer_expect(amqp_get_rpc_reply(conn), "set the prefetch count");
+        amqp_basic_consume(conn, PEER_CHANNEL, amqp_cstring_bytes(queue), amqp_empty_bytes, 0, 0, 0,
+                           amqp_empty_table);
+        peer_expect(amqp_get_rpc_reply(conn), "consume");
+}

@@ -16,6 +16,9 @@ enum { PEER_CHANNEL = 1 };
 /* A connection to the broker at `url` (amqp://user:password@host:port/vhost) with PEER_CHANNEL open. */
 amqp_connection_state_t peer_connect(const char *url);
 
+/* Start a consumer that acknowledges its messages. */
+void peer_consume(amqp_connection_state_t conn, const char *queue, uint16_t prefetch);
+
 /* End the program with a sentence unless `reply` is good; `what` says what it is the reply to. */
 void peer_expect(amqp_rpc_reply_t reply, const char *what);
 

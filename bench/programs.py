@@ -17,6 +17,7 @@ from typing import Any, Optional
 
 ROOT = Path(__file__).resolve().parents[1]
 BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build'))
+NODE = ROOT / 'bench/node'
 sys.path.insert(0, str(ROOT / 'tests/support'))
 
 from parts import Feed, TookTooLong, process, releases  # noqa: E402
@@ -33,6 +34,15 @@ def mem_max(in_flight):
 def amqp_url(vhost: Any) -> str:
     """The URL as programs know it that are not Celadon's."""
     return str(vhost.url().replace('rabbit://', 'amqp://', 1))
+
+
+def install_node_modules() -> None:
+    if not (NODE / 'node_modules').exists():
+        subprocess.run(['npm', 'ci', '--loglevel=error'], cwd=NODE, check=True)
+
+
+def add_baseline_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument('--baseline', metavar='PROGRAM', help='another build of celadon, which runs as the contender "baseline"')
 
 
 def add_queue_options(parser: argparse.ArgumentParser) -> None:
@@ -88,6 +98,16 @@ def judge(title: str, values: Sequence[float], least: Optional[float] = None, mo
     goal = f'at least {least:,}' if least is not None else f'at most {most:,}'
     verdict = 'NOT met' if not kept[0] else 'met' if all(kept) else 'met by the median, not in every round'
     print(f'  {title:<56}{statistics.median(values):>10,.2f}   rounds {min(values):,.2f} to {max(values):,.2f}; goal: {goal}, {verdict}')
+
+
+def print_ratio(title: str, values: Sequence[float]) -> None:
+    """Print the median and the range of a ratio that has no goal."""
+    print(f'  {title:<56}{statistics.median(values):>10,.2f}   rounds {min(values):,.2f} to {max(values):,.2f}')
+
+
+def print_beside_baseline(mine: Sequence[Any], baseline: Sequence[Any]) -> None:
+    print_ratio('rate of celadon, beside baseline', ratios(mine, baseline))
+    print_ratio('CPU time of celadon, beside baseline', ratios(mine, baseline, 'cpu_us'))
 
 
 def perform(main: Callable[[], Any]) -> None:

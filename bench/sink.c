@@ -40,12 +40,12 @@ int sink_listen(int *ret_fd)
         return ntohs(address.sin_port);
 }
 
-/* The number after `name`, in the base of its digits; -1: it is not in the head. */
-static long field(const char *head, const char *name, int base)
+/* The number after `name`; -1: it is not in the head. */
+static long field(const char *head, const char *name)
 {
         const char *at = strcasestr(head, name);
 
-        return at ? strtol(at + strlen(name), NULL, base) : -1;
+        return at ? strtol(at + strlen(name), NULL, 10) : -1;
 }
 
 /* Is the whole request there? Its head may have come alone. */
@@ -53,30 +53,39 @@ static int is_whole(const connection *c)
 {
         const char *end = strstr(c->bytes, "\r\n\r\n");
 
-        return end &&
-               c->n >= (size_t)(end + 4 - c->bytes) + (size_t)field(c->bytes, "\r\nContent-Length: ", 10);
+        return end && c->n >= (size_t)(end + 4 - c->bytes) + (size_t)field(c->bytes, "\r\nContent-Length: ");
 }
 
-/* Returns the number of the event, or -1 if there is more to come. */
-static long receive(connection *c)
+/* The body is a notification, with or without its envelope. Inside the envelope, quotes are escaped. */
+static long event_number(const char *request)
 {
-        static const char answer[] = "HTTP/1.1 204 No Content\r\n\r\n";
+        const char *at = strstr(request, "message_id");
+
+        expect(at != NULL, "a request has no message_id");
+        at += strlen("message_id");
+        return strtol(at + strspn(at, "\\\": "), NULL, 16);
+}
+
+static void receive(connection *c, sink_fn on_request, void *arg)
+{
         ssize_t n = recv(c->fd, c->bytes + c->n, REQUEST_BYTES_MAX - c->n, 0);
 
         if (n <= 0) {
                 close(c->fd);
                 c->fd = -1;
-                return -1;
+                return;
         }
         c->n += (size_t)n;
         c->bytes[c->n] = '\0';
         if (!is_whole(c)) {
                 expect(c->n < REQUEST_BYTES_MAX, "a request is too large");
-                return -1;
+                return;
         }
         c->n = 0;
-        expect(send(c->fd, answer, sizeof(answer) - 1, MSG_NOSIGNAL) == sizeof(answer) - 1, "send");
-        return field(c->bytes, "\r\nIdempotency-Key: ", 16);
+        const char *response = on_request(event_number(c->bytes), arg)
+                                       ? "HTTP/1.1 204 No Content\r\n\r\n"
+                                       : "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\n\r\n";
+        expect(send(c->fd, response, strlen(response), MSG_NOSIGNAL) == (ssize_t)strlen(response), "send");
 }
 
 static void take_connection(int epoll_fd, int listening, connection *connections)
@@ -94,7 +103,7 @@ static void take_connection(int epoll_fd, int listening, connection *connections
                "epoll_ctl");
 }
 
-void sink_serve(int fd, long requests, sink_fn on_request, void *arg)
+void sink_serve(int fd, const long *remaining, sink_fn on_request, void *arg)
 {
         static connection connections[CONNECTIONS_MAX];
         struct epoll_event events[EVENTS_MAX];
@@ -104,20 +113,14 @@ void sink_serve(int fd, long requests, sink_fn on_request, void *arg)
                 connections[i].fd = -1;
         expect(epoll_ctl(epoll_fd, EPOLL_CTL_ADD, fd, &(struct epoll_event){EPOLLIN, {.ptr = NULL}}) == 0,
                "epoll_ctl");
-        while (requests > 0) {
+        while (*remaining > 0) {
                 int n = epoll_wait(epoll_fd, events, EVENTS_MAX, -1);
 
                 for (int i = 0; i < n; i++) {
-                        long number = -1;
-
                         if (events[i].data.ptr)
-                                number = receive(events[i].data.ptr);
+                                receive(events[i].data.ptr, on_request, arg);
                         else
                                 take_connection(epoll_fd, fd, connections);
-                        if (number < 0)
-                                continue;
-                        on_request(number, arg);
-                        requests--;
                 }
         }
         close(epoll_fd);

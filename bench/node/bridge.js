@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Queue to HTTP with amqplib and undici: POST each message as it is, acknowledge it when the answer is a 2xx.
+// Queue to HTTP with amqplib and undici: POST each message as it is, acknowledge it when the answer is a 2xx, and requeue it otherwise.
 // usage: node bridge.js AMQP-URL QUEUE HTTP-URL CONCURRENCY PREFETCH; SIGTERM ends it. No more requests run at once than
 // there are connections; undici lets the others wait.
 'use strict';
@@ -22,17 +22,20 @@ async function main(amqpUrl, queue, httpUrl, concurrency, prefetch) {
     });
     await response.body.dump();
     if (response.statusCode < 200 || response.statusCode > 299) {
-      throw new Error(`status ${response.statusCode}`);
+      channel.nack(message);
+    } else {
+      channel.ack(message);
     }
-    channel.ack(message);
   }
 
   process.once('SIGTERM', async () => {
-    await connection.close();
+    await channel.cancel(consumerTag);
     await pool.close();
+    await channel.close();
+    await connection.close();
   });
   await channel.prefetch(prefetch);
-  await channel.consume(queue, deliver); // a delivery that fails ends the process: a benchmark has nothing to rescue
+  const { consumerTag } = await channel.consume(queue, deliver); // a request without a response ends the process: a benchmark has nothing to rescue
 }
 
 const [amqpUrl, queue, httpUrl, concurrency, prefetch] = process.argv.slice(2);
