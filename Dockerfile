@@ -8,7 +8,8 @@ COPY tools/setup tools/
 RUN tools/setup build
 COPY . .
 RUN meson setup build -Dtests=false -Dexamples=false -Dpython=disabled -Djq=enabled -Ddebug=false \
- && ninja -C build celadon celadon-jq
+ && ninja -C build celadon celadon-jq \
+ && tools/check-hardening build/celadon build/celadon-jq
 # The packages that hold the shared libraries of both programs. Their names differ between Debian releases.
 RUN ldd build/celadon build/celadon-jq | awk '$2 == "=>" {print "*-linux-gnu*/" $1}' | xargs dpkg-query --search | cut -d : -f 1 | sort -u >packages
 

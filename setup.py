@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What pip builds: celadon for Python, against the libceladon that pkg-config finds. `make install` builds both with meson."""
 import email
+import os
 import re
 import shlex
 import subprocess
@@ -33,10 +34,13 @@ def main() -> None:
     folder, = pkg_config('--variable=libdir', 'celadon')
     if not Path(sysconfig.get_path('include'), 'Python.h').exists():
         sys.exit('celadon: the headers of Python are needed; Debian has them in the package python3-dev')
+    # Python's own flags or CFLAGS may have chosen a level already, and a second definition would be a warning.
+    chosen = ' '.join([sysconfig.get_config_var('CFLAGS') or '', os.environ.get('CFLAGS', ''), os.environ.get('CPPFLAGS', '')])
+    flags += ['-fstack-protector-strong', *([] if '_FORTIFY_SOURCE' in chosen or '-O0' in chosen else ['-D_FORTIFY_SOURCE=2'])]
     core = Extension('celadon._core', sorted(map(str, Path('python/core').glob('*.c'))), py_limited_api=True,
                      define_macros=[('Py_LIMITED_API', '0x030a0000'), ('_GNU_SOURCE', None)],
                      extra_compile_args=['-std=c11', '-fvisibility=hidden', *flags],
-                     extra_link_args=[*libraries, f'-Wl,-rpath,{folder}'])  # it may be where the loader does not look by itself
+                     extra_link_args=[*libraries, '-Wl,-z,relro,-z,now', f'-Wl,-rpath,{folder}'])  # it may be where the loader does not look by itself
     described = email.message_from_string((DESCRIBED / 'METADATA.in').read_text())
     with tempfile.TemporaryDirectory() as work:  # build/ is meson's, and the checkout stays as it is
         setup(name=described['Name'], version=version, description=described['Summary'], license=described['License'],

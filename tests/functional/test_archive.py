@@ -4,7 +4,6 @@
 import json
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 
@@ -57,10 +56,8 @@ def test_it_has_what_make_install_puts_beside_the_library(unpacked, tmp_path):
     assert files(users.parents[1]) <= files(pathlib.Path(unpacked))
 
 
-def test_its_programs_have_tables_that_are_read_only_once_they_run(unpacked):
-    for name in 'celadon', 'celadon-jq':
-        told = subprocess.run(['readelf', '--dynamic', f'{unpacked}/bin/{name}'], capture_output=True, text=True, check=True).stdout
-        assert re.search(r'FLAGS_1.* NOW', told), name
+def test_the_programs_are_hardened(unpacked):
+    subprocess.run([ROOT / 'tools/check-hardening', f'{unpacked}/bin/celadon', f'{unpacked}/bin/celadon-jq'], check=True)
 
 
 def make_system(release):

@@ -81,6 +81,14 @@ def test_the_packages_have_the_time_of_the_version_and_no_trace_of_the_folder_th
     assert debug and not [file for file in files if str(ROOT).encode() in file.read_bytes()]
 
 
+def test_the_binaries_of_the_packages_are_hardened(debs, tmp_path):
+    """The container image of `make image` has the same binaries."""
+    for package in debs:
+        subprocess.run(['dpkg-deb', '--extract', package, tmp_path], check=True)
+    binaries = [next(tmp_path.rglob(name)) for name in ('bin/celadon', 'celadon-jq', 'libceladon.so.1', '_core*.so')]
+    subprocess.run([ROOT / 'tools/check-hardening', *binaries], check=True)
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason='only root can make a root file system everywhere')
 def test_the_packages_can_be_installed_used_and_removed(debs):
     run('check-deb')

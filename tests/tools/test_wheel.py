@@ -49,6 +49,13 @@ def run(request, installed):
     return lambda *command: output(*command, release=release, PYTHONPATH=packages)
 
 
+def test_the_module_and_the_program_are_hardened(installed):
+    module, = installed.rglob('_core.abi3.so')
+    programs = [file for file in installed.rglob('celadon') if file.is_file() and file.read_bytes().startswith(b'\x7fELF')]
+    assert programs
+    output(ROOT / 'tools/check-hardening', module, *programs)
+
+
 def test_oslo_messaging_calls_and_notifies_by_it(run, installed, bus):
     found = run(PYTHON, '-W', 'ignore', ROOT / 'tests/support/call_itself.py', 'celadon+' + bus.notifying_url())
     assert Path(found.strip()).is_relative_to(installed)
