@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/isolation.h"
 
+#include "bridge/route/delivery.h"
 #include "bridge/route/test_route.h"
 #include "fixture.h"
 #include "test.h"
@@ -114,4 +115,54 @@ static int fail_many_keys(cel_ctx *ctx, void *route)
 TEST(the_route_remembers_a_bounded_number_of_failing_keys)
 {
         run_with_route(fail_many_keys);
+}
+
+static int stop_soon(cel_ctx *ctx, void *arg)
+{
+        bridge_route *route = arg;
+
+        cel_sleep_ms(ctx, 5);
+        cel_future_complete(route->stop, 0, NULL);
+        bridge_route_wake(route);
+        return 0;
+}
+
+/* The event names no queue to return to, so it cannot be parked. */
+static int deliver_while_blocked(cel_ctx *ctx, void *arg)
+{
+        bridge_route *route = arg;
+        bridge_route_config *config = (bridge_route_config *)route->config;
+        bridge_park_config park = {.prefix = (char *)"test", .ladder = {.ms = (int64_t[]){60000}, .n = 1}};
+        bridge_inlet inlet = {.source = &(bridge_source){.route = route}};
+        const cel_notification n = {.event_type = "broken",
+                                    .text = "{}",
+                                    .text_bytes = 2,
+                                    .raw = &(cel_message){.body = "{}", .body_bytes = 2}};
+
+        route->park = &park;
+        config->to.url = (char *)"http://127.0.0.1:1/";
+        config->to.method = (char *)"POST";
+        config->message_bytes_max = 1000;
+        config->dead_letter_queue = (char *)"dead";
+        config->age_ms_max = 30000;
+        CHECK_INT(cel_transport_open(ctx, "memory://blocked", &inlet.transport), 0);
+        CHECK_INT(cel_transport_declare_queue(ctx, inlet.transport, &(cel_queue){.name = "dead"}), 0);
+        for (int i = 0; i < 20; i++) {
+                request(ctx, route, "broken", 500);
+                request(ctx, route, "healthy", 200);
+        }
+        cel_scope *scope;
+
+        CHECK_INT(cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope), 0);
+        CHECK_INT(cel_spawn(ctx, scope, "stop", stop_soon, route, NULL), 0);
+        CHECK_INT(bridge_deliver(ctx, &n, &inlet), CEL_REQUEUE);
+        cel_scope_close(ctx, scope);
+        CHECK_INT(route->dead, 0);
+        cel_transport_free(inlet.transport);
+        return 0;
+}
+
+TEST(an_event_that_cannot_be_parked_does_not_age_by_the_delay_queue)
+{
+        run_with_route(deliver_while_blocked);
 }
