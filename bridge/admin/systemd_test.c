@@ -3,6 +3,7 @@
 #include "fixture.h"
 #include "test.h"
 
+#include <celadon/log.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -67,14 +68,35 @@ TEST(systemd_is_told_at_a_path_and_at_an_abstract_name)
         done(fd);
 }
 
-TEST(nobody_is_told_where_nobody_listens)
+static void count_line(cel_log_level level, const char *line, void *lines_n)
 {
+        (void)level;
+        *(int *)lines_n += strstr(line, "BRIDGE-SYSTEMD") != NULL;
+}
+
+/* No socket has any of these names, so each attempt to send is logged. */
+TEST(a_missing_or_invalid_notify_socket_is_ignored_and_a_closed_socket_is_logged)
+{
+        static const char *const invalid[] = {"celadon-notify-relative", "", "@"};
+        char name[64];
+        int lines_n = 0;
+
+        cel_log_set_sink(count_line, &lines_n);
+        unsetenv("NOTIFY_SOCKET");
         bridge_systemd_tell("READY=1");
-        setenv("NOTIFY_SOCKET", "relative", 1);
-        bridge_systemd_tell("READY=1");
-        setenv("NOTIFY_SOCKET", "", 1);
+        for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++) {
+                setenv("NOTIFY_SOCKET", invalid[i], 1);
+                bridge_systemd_tell("READY=1");
+        }
+        int ignored_lines_n = lines_n;
+
+        snprintf(name, sizeof(name), "@celadon-notify-closed-%d", (int)getpid());
+        close(listen_at(name));
         bridge_systemd_tell("READY=1");
         unsetenv("NOTIFY_SOCKET");
+        cel_log_set_sink(NULL, NULL);
+        CHECK_INT(ignored_lines_n, 0);
+        CHECK_INT(lines_n, 1);
 }
 
 TEST(a_reload_is_told_with_its_time)
