@@ -239,6 +239,9 @@ static void judge_tenants(const trial *t)
         double allowed = seconds(plain_delay_ms(&calm, of)) + 1 + (flood ? 59.0 * flood->n / 100000 : 0);
 
         add_score(t, GOAL_OTHER_TENANTS, seconds(delay_ms(t->history, of)), allowed);
+        if (flood && s->limit.one_tenant && s->limit.status)
+                add_score(t, GOAL_REPUBLISHED, (double)t->history->republished / (double)t->history->events_n,
+                          5);
 }
 
 /* The events of a tenant that fails for ever end while other tenants still succeed. A throttled tenant keeps its events. */

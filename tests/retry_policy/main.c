@@ -23,6 +23,7 @@ static const char usage[] =
         "Print one line for each missed goal, and a summary by goal. The exit status is 1 if a goal is missed.\n"
         "A SCENARIO is a glob for the fixed scenarios; seed-N; or status-N or status-N-alone, in which one event\n"
         "always gets that status. Without a SCENARIO and --seeds, all fixed scenarios and 100 seeds are run.\n"
+        "An order-* scenario is run with 8 seeds, and each goal is judged by its worst seed.\n"
         "  --seeds N    also run N generated scenarios\n"
         "  --seed N     the first of their seeds, and the seed of the fixed scenarios (1)\n"
         "  --known FILE exit with 1 only for a difference from these known misses: NEW, WORSE or GONE\n"
@@ -36,6 +37,9 @@ static const char usage[] =
 
 enum { TRIALS_MAX = 100000, TRIAL_CPU_S_MAX = 300, SEEDS_BY_DEFAULT = 100 };
 
+/* Whether an ordered route stalls depends on chance, so an `order-*` scenario is judged by the worst of so many seeds. */
+enum { ORDER_SEEDS = 8 };
+
 typedef enum outcome { CRASHED, INVALID_CONFIGURATION, JUDGED } outcome;
 
 /* One scenario and its result. */
@@ -45,6 +49,7 @@ typedef struct trial {
         bool over;
         outcome outcome;
         score scores[GOALS];
+        uint64_t worst_seeds[GOALS]; /* the seed of each score */
         size_t events, requests, republished;
         int64_t ended_ms;
 } trial;
@@ -61,9 +66,19 @@ static size_t trials_n;
 
 /* --- One trial -------------------------------------------------------------------------------- */
 
-static void run_trial(trial *t)
+static void keep_worst(trial *t, const score scores[GOALS], uint64_t seed)
 {
-        const scenario *s = &t->scenario;
+        for (goal g = 0; g < GOALS; g++)
+                if (scores[g].applies &&
+                    (!t->scores[g].applies || score_ratio(g, &scores[g]) > score_ratio(g, &t->scores[g]))) {
+                        t->scores[g] = scores[g];
+                        t->worst_seeds[g] = seed;
+                }
+}
+
+static void run_trial(trial *t, const scenario *s)
+{
+        score scores[GOALS] = {0};
         history h, ideal;
         int r = 0;
 
@@ -80,7 +95,8 @@ static void run_trial(trial *t)
                 r = run_bridge(&h, smaller(s->until_ms, ideal.good_settled_ms + 2 * HOUR),
                                s->brief ? 0 : 2 * poison_patience_ms(s), options.traces);
         if (r >= 0)
-                judge(&h, &ideal, t->scores);
+                judge(&h, &ideal, scores);
+        keep_worst(t, scores, s->seed);
         t->events = h.events_n;
         t->requests = h.requests_n;
         t->republished = h.republished;
@@ -136,6 +152,8 @@ static void print_trial(const trial *t)
                         continue;
                 printf("%s %s %s: ", misses(t, g) ? "MISS" : "  ok", name, goal_texts[g].name);
                 print_score(g, &t->scores[g]);
+                if (t->worst_seeds[g] != t->scenario.seed)
+                        printf(", with --seed %llu", (unsigned long long)t->worst_seeds[g]);
                 if (options.figures)
                         puts("");
                 else
@@ -202,7 +220,26 @@ static size_t check_known_misses(void)
 
 /* --- All trials ------------------------------------------------------------------------------- */
 
-/* A process has only one simulated world, so each trial gets its own process. */
+/* A process has only one simulated world, so each seed gets its own process. The scenario's own seed runs last, and leaves the totals. */
+static void run_seeds(trial *t)
+{
+        scenario s = t->scenario;
+        unsigned n = fnmatch("order-*", s.name, 0) == 0 ? ORDER_SEEDS : 1;
+
+        for (s.seed += n - 1; n-- > 0; s.seed--) {
+                t->outcome = CRASHED;
+                pid_t process = fork();
+
+                if (process == 0) {
+                        run_trial(t, &s);
+                        _exit(0);
+                }
+                cel_assert(process > 0 && waitpid(process, NULL, 0) == process);
+                if (t->outcome != JUDGED)
+                        return;
+        }
+}
+
 static void start_trial(trial *t)
 {
         pid_t process = fork();
@@ -214,7 +251,7 @@ static void start_trial(trial *t)
         }
         /* This ends a bridge that is so busy that simulated time stands still. */
         setrlimit(RLIMIT_CPU, &(struct rlimit){TRIAL_CPU_S_MAX, TRIAL_CPU_S_MAX});
-        run_trial(t);
+        run_seeds(t);
         _exit(0);
 }
 
@@ -344,7 +381,7 @@ int main(int argc, char **argv)
                 return 0;
         }
         if (options.traces) {
-                run_trial(trials);
+                run_trial(trials, &trials->scenario);
                 print_trial(trials);
                 return fails(trials);
         }
