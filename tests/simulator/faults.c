@@ -515,13 +515,16 @@ static void strike_with(cel_ctx *ctx, const struct kind *kind, fault *f)
         if (!take_aim(f, kind->aim))
                 return;
         sim.totals.faults++;
-        sim.may_drop_dead_letters |= !spares_commands(kind);
+        sim.harmful_faults_n += !spares_commands(kind);
+        if (!spares_commands(kind))
+                operator_note_fault();
         sim.had_severe_fault |= !is_blip(kind);
         if (kind->strike != doom_publisher)
                 faults_note_blip();
         tell("fault", "%s%s%s%s", kind->what, *f->name ? ": " : "", f->name,
              f->host == sim.hosts ? "" : " (broker 2)");
         kind->strike(ctx, f);
+        sim.harmful_faults_n -= !spares_commands(kind);
         if (kind->lasts)
                 tell("fault", "over: %s", kind->what);
 }

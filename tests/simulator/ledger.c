@@ -149,7 +149,7 @@ static void check_gone(broker *b)
 
                 any = true;
                 sim.events[n].is_excused |= ledger.is_excusing ||
-                                            (sql_int(&s->gone, 1) && sim.may_drop_dead_letters);
+                                            (sql_int(&s->gone, 1) && operator_may_have_dropped(n));
                 tell(h->name, "a copy of " MARK " leaves its queue", n);
                 check_safe(n, "it has left its queue");
         }

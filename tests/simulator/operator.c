@@ -59,6 +59,8 @@ typedef struct command {
         cel_ctx *ctx; /* borrowed; of the command's first task */
         FILE *output; /* owned; the command's `stdout` */
         int status;
+        bool has_ended;
+        bool may_be_interrupted; /* it was killed, or a fault has struck while it ran */
 } command;
 
 static command *latest; /* owned */
@@ -219,6 +221,18 @@ static bool add_filters(command *c, uint64_t *dice)
 void operator_note_delivery(command *c, unsigned n, const cel_message *message)
 {
         note_letter(c, n, message->headers);
+        sim.events[n].read_by = c;
+}
+
+void operator_note_fault(void)
+{
+        if (latest && !latest->has_ended)
+                latest->may_be_interrupted = true;
+}
+
+bool operator_may_have_dropped(unsigned n)
+{
+        return sim.events[n].read_by && sim.events[n].read_by->may_be_interrupted;
 }
 
 void operator_note_replay(command *c, unsigned n, const cel_message *message)
@@ -416,6 +430,7 @@ static bool run_command(cel_ctx *ctx, command *c, int64_t ms, bool kills)
         int r;
 
         tell_command(c);
+        c->may_be_interrupted = sim.harmful_faults_n > 0;
         c->output = fopen(OUTPUT_FILE, "w+");
         cel_assert(c->output);
         instance *process = bridges_start_command(ctx, c, run_celadon, swap_stdout);
@@ -424,7 +439,7 @@ static bool run_command(cel_ctx *ctx, command *c, int64_t ms, bool kills)
                 r = cel_event_wait(ctx, process->gone);
         }
         if (r < 0 && !process->has_ended) {
-                sim.may_drop_dead_letters |= kills;
+                c->may_be_interrupted |= kills;
                 tell("fault", "%s is %s", process->party.name, kills ? "killed" : "stopped");
                 if (kills)
                         bridges_kill(process, draw_below(&sim.dice, 2));
@@ -433,6 +448,7 @@ static bool run_command(cel_ctx *ctx, command *c, int64_t ms, bool kills)
         }
         while (!process->has_ended && cel_sleep_ms(ctx, 100) >= 0)
                 bridges_check_ends();
+        c->has_ended = true;
         tell(process->party.name, "ends with status %d", c->status);
         check_result(c, process);
         fclose(c->output);

@@ -156,9 +156,10 @@ typedef struct event {
         bool is_excused;        /* a fault has destroyed a copy of it, which no bridge could help */
         bool is_answered;       /* its caller has the result */
         bool was_redelivered, was_republished, was_replayed;
-        bool may_have_duplicate;             /* a route may have two messages of it */
-        bool was_replayed_from_file;         /* its dead letter stayed, so a later replay repeats the event */
-        int64_t first_given_ms;              /* when the broker first delivered it */
+        bool may_have_duplicate;       /* a route may have two messages of it */
+        const struct command *read_by; /* borrowed; the last command to which the broker has delivered it */
+        bool was_replayed_from_file;   /* its dead letter stayed, so a later replay repeats the event */
+        int64_t first_given_ms;        /* when the broker first delivered it */
         unsigned refused_connections_before; /* sim.refused_connections at that time */
         int64_t delivery_count_max;          /* the highest x-delivery-count */
         unsigned untried_n;                  /* of these, deliveries of a message that records no attempt */
@@ -265,7 +266,7 @@ typedef struct simulation {
         int64_t blips_ms[2];   /* when the last two faults struck that must cost no reply, the latest first */
         bool had_severe_fault; /* any other */
         bool was_short_of_memory, had_clock_jump, had_freeze;
-        bool may_drop_dead_letters; /* a fault may have interrupted a command's republishing, which the manual lets cost dead letters at their limit */
+        unsigned harmful_faults_n; /* faults that can interrupt a command, and are not over */
         bool is_operator_read_only;
         bool is_over;
 } simulation;
@@ -389,6 +390,12 @@ void operator_act(cel_ctx *ctx, uint64_t *dice, int64_t ms);
 void operator_replay_all(cel_ctx *ctx, int64_t ms);
 
 void operator_free(void);
+
+/* A fault strikes that can interrupt a command. */
+void operator_note_fault(void);
+
+/* May the delivery limit drop this dead letter? The manual allows that if a command was interrupted while it held the dead letter. */
+bool operator_may_have_dropped(unsigned n);
 
 /* A broker delivers event `n` to the command; the command publishes event `n`; the command acknowledges a message of the store. */
 void operator_note_delivery(struct command *c, unsigned n, const cel_message *message);
