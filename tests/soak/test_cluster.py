@@ -110,7 +110,7 @@ def test_no_event_is_lost_or_overtaken_on_a_cluster_with_faults():
               f'{memory / 2**20:.1f} MiB and {descriptors} at the end; {len(queues)} queues')
         assert accounts.overtaken == []
         assert {name.partition('-')[0] for name in accounts.deliveries} == set(ROUTES)
-        assert memory <= usual_memory + 16 * 2**20
+        assert memory <= usual_memory + 8 * 2**20
         assert descriptors <= usual_descriptors + 12 * len(ROUTES)  # the connections to the API come and go
         assert lasting_queues(bus).keys() - queues <= {'celadon.park.for.isolated'}  # the bridge declares a backlog queue when it needs the queue
         assert [bridge.drain() for bridge in bridges.running] == [0, 0]
