@@ -168,6 +168,18 @@ static void read_set(bridge_decoder *d, const bridge_schema_field *field, const 
         }
 }
 
+/* Only celadon-jq links libjq, so ask that program. */
+static bool jq_rounds_parsed_integers(void)
+{
+        static const char quoted[] = "\"9007199254740993\"";
+        char why[BRIDGE_JQ_WHY_BYTES];
+        cel_auto_free char *made = NULL;
+        size_t n;
+
+        return bridge_jq_try("fromjson", quoted, strlen(quoted), why, &made, &n) >= 0 &&
+               strcmp(made, "9007199254740993") != 0;
+}
+
 /* Into the whole bridge_transform. It may have lines, as no other text may. */
 static void read_jq(bridge_decoder *d, const bridge_schema_field *field, const bridge_yaml_node *node,
                     void *target)
@@ -186,6 +198,10 @@ static void read_jq(bridge_decoder *d, const bridge_schema_field *field, const b
                 bridge_report_node(d->report, node, "\"jq\" %s", why);
         else
                 bridge_put_text(d, &t->jq, node->text);
+        if (t->jq && (strstr(t->jq, "fromjson") || strstr(t->jq, "tonumber")) && jq_rounds_parsed_integers())
+                bridge_warn_node(d, node,
+                                 "with this libjq, fromjson and tonumber round integers beyond 2^53; "
+                                 "keep long ids as strings, or use libjq 1.7 or later");
 }
 
 void bridge_read_transform(bridge_decoder *d, const bridge_schema_field *field, const bridge_yaml_node *node,

@@ -256,6 +256,20 @@ static void check_to(bridge_decoder *d, const bridge_entry_config *entry, const 
                                    "status from the reply; remove \"status\"");
 }
 
+/* `signature.id` and `signature.type` read the whole body. That is probably a mistake if the body is the array, or if the route filters the elements. */
+static void check_signed_array(bridge_decoder *d, const bridge_entry_config *entry,
+                               const bridge_yaml_node *http, const char *key, bridge_property property)
+{
+        const bridge_yaml_node *node = bridge_yaml_get(bridge_yaml_get(http, "signature"), key);
+
+        if (entry->split.is_on && node && node->kind == BRIDGE_YAML_TEXT && strstr(node->text, "{json:") &&
+            !entry->properties[property] && (!entry->split.pointer.tokens || entry->has_match))
+                bridge_warn_node(d, node,
+                                 "\"%s\" of \"signature\" reads the whole body, not an element of \"split\"; "
+                                 "to read the element, set \"properties\" in \"to\"",
+                                 key);
+}
+
 /* Report a route that is unreachable, because an earlier route matches all of its requests. */
 static void check_reachable(bridge_decoder *d, const bridge_entry_config *entry, const bridge_yaml_node *node)
 {
@@ -336,6 +350,9 @@ void bridge_read_entry(bridge_decoder *d, const bridge_yaml_node *node, bridge_e
                 bridge_report_node(d->report, bridge_yaml_get(http, "method"),
                                    "\"method\" is GET, which is allowed only on RPC and "
                                    "request/reply routes; use \"rpc\" or \"reply: true\"");
-        if (bridge_all_well(d, errors_before))
-                check_reachable(d, ret_entry, http);
+        if (!bridge_all_well(d, errors_before))
+                return;
+        check_signed_array(d, ret_entry, http, "id", BRIDGE_PROPERTY_MESSAGE_ID);
+        check_signed_array(d, ret_entry, http, "type", BRIDGE_PROPERTY_TYPE);
+        check_reachable(d, ret_entry, http);
 }

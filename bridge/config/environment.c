@@ -110,6 +110,18 @@ static void note_placeholder(bridge_decoder *d, const bridge_yaml_node *node, bo
         }
 }
 
+/* Word processors and chat programs replace straight quotes, and YAML reads the replacements as text. */
+static void note_curly_quote(bridge_decoder *d, const bridge_yaml_node *node)
+{
+        static const char *const quotes[] = {"‘", "’", "‚", "“", "”", "„", "«", "»"};
+
+        for (size_t i = 0; node->is_plain && i < sizeof(quotes) / sizeof(quotes[0]); i++)
+                if (strncmp(node->text, quotes[i], strlen(quotes[i])) == 0)
+                        bridge_warn_node(d, node,
+                                         "the curly quote %s becomes part of this value; use straight quotes",
+                                         quotes[i]);
+}
+
 /* Recurses BRIDGE_YAML_DEPTH_MAX deep at most. */
 static void expand_tree(bridge_decoder *d, bridge_yaml_node *node, const bridge_schema_field *row)
 {
@@ -117,6 +129,8 @@ static void expand_tree(bridge_decoder *d, bridge_yaml_node *node, const bridge_
         const bridge_yaml_node *key = node->first ? node->first->key : NULL;
         bool is_text = node->kind == BRIDGE_YAML_TEXT;
 
+        if (is_text)
+                note_curly_quote(d, node);
         if (is_text && !(node->key && strcmp(node->key->text, "jq") == 0))
                 note_shell_syntax(d, node, expansion);
         if (is_text && (expansion == BRIDGE_EXPANDED || expansion == BRIDGE_NOT_EXPANDED))

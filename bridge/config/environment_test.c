@@ -173,3 +173,53 @@ TEST(a_condition_in_the_syntax_of_another_language_gets_a_warning)
                 check_warnings(route, i < doubtful_n);
         }
 }
+
+TEST(curly_quotes_get_a_warning_unless_straight_quotes_enclose_them)
+{
+        check_warnings("{name: a, from: {queue: “q”}, to: {url: 'http://h/'}}", 1);
+        check_warnings("{name: a, from: {http: /a}, to: {exchange: „e“, routing_key: ‘k’}}", 2);
+        check_warnings("{name: a, from: {queue: '“q”'}, to: {url: 'http://h/'}}", 0);
+        check_warnings("{name: a, from: {queue: joe’s}, to: {url: 'http://h/'}}", 0);
+}
+
+TEST(a_signature_that_probably_means_an_element_gets_a_warning)
+{
+        static const struct {
+                const char *split, *signature, *to, *settings;
+                size_t warnings;
+        } cases[] = {
+                {"true", "id: '{json:/id}', type: '{json:/type}'", "", "", 2},
+                {"/events", "type: '{json:/type}'", "", ", match: {event_type: a}", 1},
+                {"/events", "id: '{json:/id}', type: '{json:/type}'", "", "", 0},
+                {"true", "id: '{headers.x-id}'", "", "", 0},
+                {"true", "type: '{json:/type}'", ", properties: {type: '{json:/type}'}", "", 0},
+                {"false", "type: '{json:/type}'", "", ", match: {event_type: a}", 0},
+        };
+        char route[512];
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                snprintf(route, sizeof(route),
+                         "{name: a, from: {http: {path: /a, split: %s, signature: {header: X-Signature, "
+                         "secrets: 'env:CELADON_TEST_STAGE', %s}}}, to: {queue: q%s}%s}",
+                         cases[i].split, cases[i].signature, cases[i].to, cases[i].settings);
+                check_warnings(route, cases[i].warnings);
+        }
+}
+
+TEST(gzip_with_a_signature_gets_a_warning)
+{
+        char lines[LINES_BYTES] = "";
+
+        setenv("CELADON_TEST_KEY", "whsec_c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0", 1);
+        cel_auto(bridge_config) *config = parse(
+                TOP
+                "- {name: a, from: {queue: a}, to: {url: 'http://h/', compression: gzip, signature: &s {secrets: ['env:CELADON_TEST_KEY']}}}\n"
+                "- {name: b, from: {queue: b}, to: {url: 'http://h/', compression: gzip}}\n"
+                "- {name: c, from: {queue: c}, to: {url: 'http://h/', signature: *s}}\n",
+                "");
+
+        bridge_judge_settings(config, &(bridge_findings){.on_finding = append_finding, .arg = lines});
+        CHECK_STR(lines,
+                  "route \"a\": its signature covers the compressed body, but common receivers verify the "
+                  "decompressed body: remove \"compression\"\n");
+}
