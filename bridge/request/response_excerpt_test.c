@@ -89,3 +89,18 @@ TEST(a_truncated_or_replaced_token_is_hidden)
         check_hidden("Bearer t0ken-of-today", "Bearer t0ken-of-yesterday: Bearer required", false,
                      "Bearer ***: Bearer required");
 }
+
+TEST(echoed_text_is_found_in_a_gzip_body_as_in_a_plain_body)
+{
+        static const char plain[] = "{\"note\": \"Rate limit, rate limit, rate limit\"}";
+        static const char packed[] = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xab\x56\xca\xcb\x2f\x49"
+                                     "\x55\xb2\x52\x50\x0a\x4a\x2c\x49\x55\xc8\xc9\xcc\xcd\x2c\xd1\x51"
+                                     "\x28\xc2\xca\x56\xaa\x05\x00\x76\x9b\x8c\xf7\x2e\x00\x00\x00";
+        const cel_http_request requests[] = {{.url = URL, .body = plain, .body_bytes = sizeof(plain) - 1},
+                                             {.url = URL, .body = packed, .body_bytes = sizeof(packed) - 1}};
+
+        for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
+                CHECK(bridge_request_mentions(&requests[i], "RATE LIMIT"));
+                CHECK(!bridge_request_mentions(&requests[i], "quota"));
+        }
+}

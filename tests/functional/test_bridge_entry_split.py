@@ -44,6 +44,8 @@ def test_no_input_is_changed_or_dropped_in_silence(bus, ask, tmp_path):
 def draw_route(rng, name, secret):
     """An inbound route, and the features that it has."""
     features = {feature for feature in ('split', 'match', 'jq', 'set', 'signature', 'gzip', 'batch', 'compression') if rng.random() < 0.6}
+    if 'batch' not in features and rng.random() < 0.7:  # a route cannot have both
+        features.add('reply')
     http, to, settings = {}, {'timeout': '1m'}, {}
     if 'split' in features:
         http['split'] = '/events'
@@ -97,11 +99,13 @@ def test_combined_features_keep_each_event_unchanged_and_in_order(bus, ask, api,
         document = json.loads(gzip.decompress(request.body) if request.body[:2] == b'\x1f\x8b' else request.body)
         for event in document if isinstance(document, list) else [document]:
             arrived[event['route']].append(event)
-        return 200
+        return 200, {'body': json.dumps(document)}
 
     api.respond = record
     batched = {name for name, (_, features) in drawn.items() if 'batch' in features}
-    routes = [{'name': name, 'from': {'queue': name}, 'to': {'url': api.url, 'compression': 'gzip' if 'compression' in features else 'none'},
+    replies = {name: {'reply': {'queue': f'{name}.responses'}} for name, (_, features) in drawn.items() if 'reply' in features and ledger[name]}
+    routes = [{'name': name, 'from': {'queue': name, **replies.get(name, {})},
+               'to': {'url': api.url, 'compression': 'gzip' if 'compression' in features else 'none'},
                **({'batch': {'count': 7}} if name in batched else {'concurrency': 1})} for name, (_, features) in drawn.items()]
     sender = start_bridge(bridge_config(bus.url(), *routes)).ready()
     poll(lambda: all(len(arrived[name]) >= len(ledger[name]) for name in ledger), 'all events')
@@ -109,3 +113,5 @@ def test_combined_features_keep_each_event_unchanged_and_in_order(bus, ask, api,
     for name in batched:  # batches are sent in parallel
         arrived[name].sort(key=lambda event: event['n'])
     assert arrived == ledger
+    for name in replies:  # a response queue promises no order
+        assert sorted(bodies(bus.take(f'{name}.responses', len(ledger[name]))), key=lambda event: event['n']) == ledger[name]

@@ -125,6 +125,25 @@ def test_events_with_one_id_go_into_separate_batches_and_an_event_without_an_id_
     assert sum(len(json.loads(request.body)) for request in api.requests.items()) == 3
 
 
+def test_jq_dead_letters_an_event_instead_of_replacing_its_bytes(api, deliver):
+    damaged = b'{"a": "caf\xe9"}'
+    dead, = deliver({'name': 'jobs', 'from': {'queue': 'jobs'}, 'to': {'url': api.url, 'transform': {'jq': '{a: (.a? // .)}'}}},
+                    damaged, '{"a": "\ufffd"}'.encode())
+    assert (dead.body, dead.headers['x-celadon-reason']) == (damaged, 'unprocessable')
+    assert 'not UTF-8' in dead.headers['x-celadon-error']
+    assert [json.loads(request.body) for request in api.requests.items()] == [{'a': '\ufffd'}]
+
+
+@pytest.mark.parametrize('program', ['.id | fromjson', '.id | tonumber', '.id'])
+def test_check_warns_exactly_if_jq_rounds_a_quoted_integer(api, deliver, tmp_path, program):
+    route = {'name': 'jobs', 'from': {'queue': 'jobs'}, 'to': {'url': api.url, 'transform': {'jq': program}}}
+    (tmp_path / 'check.yaml').write_text(bridge_config('memory://', route))
+    checked = run_program('bridge', 'check', str(tmp_path / 'check.yaml'))
+    assert deliver(route, {'id': '9007199254740993'}) == []
+    sent, = api.requests.items()
+    assert ('round integers' in checked.stdout + checked.stderr) == (b'9007199254740993' not in sent.body)
+
+
 def test_a_body_is_compressed_once_for_all_attempts(bus, api, deliver):
     statuses = [200] * 4 + [503]
     api.respond = lambda request: statuses.pop()
