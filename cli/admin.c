@@ -12,13 +12,14 @@
 
 enum { ANSWER_MS_MAX = 5000, ANSWER_BYTES_MAX = 64 * 1024 * 1024 };
 
-/* Behind an empty line; only 200 will do. 400 says what is wrong with the query. */
-static int read_answer(cel_ctx *ctx, const char *address, const bridge_text *text, json_t **ret_json)
+/* Behind an empty line; only 200 will do. 400, or any 4xx after a POST, says what is wrong with the request. */
+static int read_answer(cel_ctx *ctx, const char *address, const bridge_text *text, bool is_post,
+                       json_t **ret_json)
 {
         const char *end = text->n > 0 ? memmem(text->bytes, text->n, "\r\n\r\n", 4) : NULL;
         int r = CEL_EDECODE;
 
-        if (end && strncmp(text->bytes + strcspn(text->bytes, " \r"), " 400", 4) == 0)
+        if (end && strncmp(text->bytes + strcspn(text->bytes, " \r"), " 400", is_post ? 2 : 4) == 0)
                 return cel_fail(ctx, CEL_EINVAL, "%.*s", (int)strcspn(end + 4, "\n"), end + 4);
         if (end && strncmp(text->bytes + strcspn(text->bytes, " \r"), " 200", 4) == 0)
                 r = bridge_json_read(end + 4, (size_t)(text->bytes + text->n - end - 4), ret_json);
@@ -29,13 +30,15 @@ static int read_answer(cel_ctx *ctx, const char *address, const bridge_text *tex
                      : 0;
 }
 
-int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **ret_json)
+/* `body` is NULL for a GET request. */
+static int send_request(cel_ctx *ctx, const char *address, const char *path, const char *body,
+                        int64_t timeout_ms, json_t **ret_json)
 {
         cel_auto(cel_stream) *stream = NULL;
         bridge_admin_address where = {0};
         char bytes[4096];
         bridge_text text = {.bytes_max = ANSWER_BYTES_MAX}, request = {.bytes_max = ANSWER_BYTES_MAX};
-        CEL_WITHIN_MS(ctx, ANSWER_MS_MAX);
+        CEL_WITHIN_MS(ctx, timeout_ms);
 
         bridge_admin_address_read(address, &where); /* who gave it has looked whether it is one */
         int r = where.path ? cel_unix_connect(ctx, where.path, &stream)
@@ -43,13 +46,28 @@ int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **
         if (r < 0)
                 return cel_fail(ctx, r, "cannot connect to the admin API at %s: %s", address,
                                 cel_ctx_error_text(ctx, r));
-        bridge_text_printf(&request, "GET %s HTTP/1.0\r\n\r\n", path);
+        if (body)
+                bridge_text_printf(&request, "POST %s HTTP/1.0\r\nContent-Length: %zu\r\n\r\n%s", path,
+                                   strlen(body), body);
+        else
+                bridge_text_printf(&request, "GET %s HTTP/1.0\r\n\r\n", path);
         r = request.error < 0 ? request.error : cel_stream_write_all(ctx, stream, request.bytes, request.n);
         while (r >= 0 && (r = cel_stream_read(ctx, stream, bytes, sizeof(bytes))) > 0)
                 bridge_text_put(&text, bytes, (size_t)r);
         if (r >= 0)
-                r = text.error < 0 ? text.error : read_answer(ctx, address, &text, ret_json);
+                r = text.error < 0 ? text.error : read_answer(ctx, address, &text, body != NULL, ret_json);
         bridge_text_fini(&text);
         bridge_text_fini(&request);
         return r;
+}
+
+int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **ret_json)
+{
+        return send_request(ctx, address, path, NULL, ANSWER_MS_MAX, ret_json);
+}
+
+int cli_admin_post(cel_ctx *ctx, const char *address, const char *path, const char *body, int64_t timeout_ms,
+                   json_t **ret_json)
+{
+        return send_request(ctx, address, path, body, timeout_ms, ret_json);
 }

@@ -94,6 +94,7 @@ const cli_verb cli_bridge = {
                         {0}},
         .verbs = (const cli_verb *const[]){&cli_bridge_check, &cli_bridge_dead_letters, &cli_bridge_doctor,
                                            &cli_bridge_explain, &cli_bridge_replay, &cli_bridge_schema,
-                                           &cli_bridge_send, &cli_bridge_tail, &cli_bridge_where, NULL},
+                                           &cli_bridge_send, &cli_bridge_skip, &cli_bridge_tail,
+                                           &cli_bridge_where, NULL},
         .run = run_bridge,
 };

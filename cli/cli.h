@@ -14,7 +14,7 @@ extern const cli_verb cli_bench, cli_bench_bridge, cli_bench_notify, cli_bench_r
         cli_call, cli_cast, cli_complete, cli_completion, cli_doctor, cli_help, cli_listen, cli_man,
         cli_notify, cli_ping, cli_top;
 extern const cli_verb cli_bridge_check, cli_bridge_doctor, cli_bridge_explain, cli_bridge_replay,
-        cli_bridge_schema, cli_bridge_send, cli_bridge_tail, cli_bridge_where;
+        cli_bridge_schema, cli_bridge_send, cli_bridge_skip, cli_bridge_tail, cli_bridge_where;
 
 /* Says that a --context is no object. */
 extern const char cli_context_takes[];
@@ -50,6 +50,11 @@ int cli_connect(cel_ctx *ctx, cel_transport *bus);
  * Waits:  for the answer, 5 s at most, the deadline or cancellation. It nests; so the ctx is to be one with a large stack.
  * Errors: as cel_tcp_connect() and cel_stream_read(); CEL_EPROTO (something else answers); the ctx has the text. */
 int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **ret_json);
+
+/* The same with a POST request, whose response may take `timeout_ms`.
+ * Errors: also CEL_EINVAL: the bridge has refused the request; the ctx has its reason. */
+int cli_admin_post(cel_ctx *ctx, const char *address, const char *path, const char *body, int64_t timeout_ms,
+                   json_t **ret_json);
 
 /* The bus, if nobody has said which. */
 extern const char *cli_default_bus;

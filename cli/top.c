@@ -130,11 +130,13 @@ static const char *string(const json_t *object, const char *key)
         return text ? text : "";
 }
 
-/* The same as the member "state", which a running bridge of version 0.2 does not have. */
+/* A running bridge of version 0.2 does not have the member "state". */
 static const char *state_of(const json_t *route)
 {
         const char *breaker = string(json_object_get(route, "breaker"), "state");
 
+        if (*string(route, "state"))
+                return string(route, "state");
         if (json_is_true(json_object_get(route, "paused")))
                 return "paused";
         if (strcmp(breaker, "closed") != 0)
@@ -548,7 +550,7 @@ static const cli_value flags[] = {
         {"route", 'r', "GLOB", CLI_TEXT(job, route),
          .help = "show only routes whose name matches, such as \"acme-*\""},
         {"state", 0, "STATE", CLI_TEXT(job, state),
-         .help = "show only routes in this state: runs, waits (for its queue or broker), open or half-open (its circuit breaker), or paused"},
+         .help = "show only routes in this state: runs, waits (for its queue or broker), open or half-open (its circuit breaker), blocked (by a failing ordered event), or paused"},
         {"sort", 0, "BY", CLI_TEXT(job, sort),
          .help = "sort routes by a number, largest first, such as \"dead\" or \"received\"; \"attention\" lists routes with problems first, and is the default on a terminal"},
         {"interval", 'i', "TIME", CLI_TIME(job, interval_ms), .fallback = "2s",
@@ -594,7 +596,7 @@ const cli_verb cli_top = {
         .name = "top",
         .summary = "watch the routes and queues of a running bridge",
         .about =
-                "Watch a running bridge through its admin API: readiness, routes, limits, queues and the latest failures. Press q or ^C to quit.\n\nA route's state is runs, waits (for its queue or broker), open or half-open (its circuit breaker), or paused. Columns that end in /s are rates, and P99 is the request duration, both since the last update. IN FLIGHT counts requests now. HELD counts unacknowledged events without a request in flight, and OLDEST is the age of the oldest unacknowledged event. TOTALS SINCE START lists the routes that have parked (delayed), dead-lettered or unmatched events. The QUEUE table shows how many messages wait now, and omits empty delay queues.",
+                "Watch a running bridge through its admin API: readiness, routes, limits, queues and the latest failures. Press q or ^C to quit.\n\nA route's state is runs, waits (for its queue or broker), open or half-open (its circuit breaker), blocked (by a failing ordered event), or paused. Columns that end in /s are rates, and P99 is the request duration, both since the last update. IN FLIGHT counts requests now. HELD counts unacknowledged events without a request in flight, and OLDEST is the age of the oldest unacknowledged event. TOTALS SINCE START lists the routes that have parked (delayed), dead-lettered or unmatched events. The QUEUE table shows how many messages wait now, and omits empty delay queues.",
         .arguments = arguments,
         .flags = flags,
         .ends = {.remote = "with --ready: the bridge is not ready",

@@ -84,11 +84,18 @@ groups:
           runbook_url: file:///usr/share/doc/celadon/manual/TROUBLESHOOTING.md#a-route-is-stalled
 
       # The route may deliver other events meanwhile.
+      # After a failover, the standby needs 10 minutes to report as long a block. The 15 minutes cover that gap.
       - alert: CeladonEventBlocked
         expr: |
-          celadon_bridge_oldest_unsettled_seconds > 600
-          unless celadon_bridge_breaker_state > 0
-          unless celadon_bridge_paused == 1
+          max by (job, route) (
+            celadon_bridge_oldest_unsettled_seconds > 600
+            unless celadon_bridge_breaker_state > 0
+            unless celadon_bridge_paused == 1
+          )
+          or (
+            max by (job, route) (max_over_time(celadon_bridge_blocked_seconds[15m])) > 600
+            and max by (job, route) (max_over_time(celadon_bridge_blocked_seconds[2m])) > 0
+          )
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -6,6 +6,7 @@
 #include "bridge/admin/metrics.h"
 #include "bridge/config/admin_address.h"
 #include "bridge/http/server.h"
+#include "bridge/route/blocking.h"
 #include "bridge/route/consumer_control.h"
 #include "bridge/text/json.h"
 #include "bridge/text/text.h"
@@ -83,6 +84,7 @@ static void get_readyz(call *c)
 
         bridge_watch_find_reasons(c->watch, reasons, notes);
         bridge_watch_find_notes(c->watch, notes);
+        bridge_watch_find_blocking(c->watch, cel_ctx_now(c->ctx), !c->request->probes_only, notes);
         bool ready = json_array_size(reasons) == 0;
         say_json(c, ready ? 200 : 503,
                  json_pack("{s:b, s:o, s:o}", "ready", ready, "reasons", reasons, "notes", notes));
@@ -185,6 +187,7 @@ static void say_status(call *c, const bridge_chosen_routes *chosen)
 
         bridge_watch_find_reasons(c->watch, reasons, notes);
         bridge_watch_find_notes(c->watch, notes);
+        bridge_watch_find_blocking(c->watch, cel_ctx_now(c->ctx), !c->request->probes_only, notes);
         if (*c->watch->fleet->newer_waits) /* whose text is not for who may only ask for probes */
                 json_array_append_new(notes,
                                       json_sprintf("a reload is pending: %s", c->watch->fleet->newer_waits));
@@ -247,6 +250,51 @@ static void post_probe(call *c)
                 say(c, 200, "the next probe is sent now");
         else
                 say(c, 409, "the circuit breaker is not open: there is nothing to probe");
+}
+
+static void say_skip_result(call *c, int result)
+{
+        static const char *const messages[BRIDGE_SKIP_RESULTS] = {
+                [BRIDGE_SKIP_DEAD_LETTERED] =
+                        "the event was dead-lettered, and later events with its key follow",
+                [BRIDGE_SKIP_DELIVERED] = "the API accepted the event, so it was not dead-lettered",
+                [BRIDGE_SKIP_REQUEUED] =
+                        "RabbitMQ requeued the event before it was skipped, and another bridge may hold it now: repeat the command",
+                [BRIDGE_SKIP_NOT_BLOCKING] =
+                        "no event with this id blocks the route in this bridge; another bridge may hold the event",
+                [BRIDGE_SKIP_AMBIGUOUS] =
+                        "several blocking events have this id, so none was skipped: set \"idempotency_key\" to tell the events apart",
+                [BRIDGE_SKIP_PENDING] =
+                        "the event is not settled yet, and the skip stays pending: check the log for BRIDGE-DEAD-LETTER or BRIDGE-DEAD-LETTER-FAILED",
+        };
+
+        if (result < 0)
+                c->answer->body.error = result;
+        else if (result == BRIDGE_SKIP_DEAD_LETTERED || result == BRIDGE_SKIP_DELIVERED)
+                say_json(c, 200,
+                         json_pack("{s:s, s:s}", "outcome",
+                                   result == BRIDGE_SKIP_DELIVERED ? "ok" : "dead_letter", "message",
+                                   messages[result]));
+        else
+                say(c, 409, messages[result]);
+}
+
+static void post_skip(call *c)
+{
+        const char *body = c->request->body ? c->request->body : "";
+        json_t *json = NULL;
+        const char *id = bridge_json_read(body, strlen(body), &json) < 0
+                                 ? NULL
+                                 : json_string_value(json_object_get(json, "id"));
+
+        if (!id)
+                say(c, 400,
+                    "the request body must be JSON with the blocking event's id, as in {\"id\": \"pay-4711\"}");
+        else if (!c->any.route || !c->any.route->lanes)
+                say(c, 409, "the route is not ordered, so no event blocks it");
+        else
+                say_skip_result(c, bridge_blocking_skip(c->ctx, c->any.route, id));
+        json_decref(json);
 }
 
 /* --- Configuration ---------------------------------------------------------------------------- */
@@ -339,6 +387,7 @@ static const endpoint endpoints[] = {
         {"/routes/NAME/pause", .post = post_pause},
         {"/routes/NAME/resume", .post = post_resume},
         {"/routes/NAME/probe", .post = post_probe},
+        {"/routes/NAME/skip", .post = post_skip},
         {"/failures", .get = get_failures},
         {EVENTS "ID", .get = get_events},
         {"/loglevel", .get = get_loglevel, .post = post_loglevel},

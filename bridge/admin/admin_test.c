@@ -438,14 +438,14 @@ TEST(the_log_level_is_a_word)
 
 TEST(the_last_200_failures_are_kept_the_newest_first)
 {
-        bridge_attempts attempts = {.status = 503, .error = "no \xff UTF-8", .key = "k"};
+        bridge_attempts attempts = {.history.status = 503, .history.error = "no \xff UTF-8", .key = "k"};
         world w;
 
         world_init(&w);
         json_decref(ask_json(&w, "/failures", 200));
         CHECK_STR(w.answer.body.bytes, "[]\n");
         for (int i = 0; i < 201; i++) {
-                attempts.status = 300 + i;
+                attempts.history.status = 300 + i;
                 bridge_journal_failure(&w.routes[1], &attempts, "retry");
         }
         json_t *all = ask_json(&w, "/failures", 200);
@@ -461,7 +461,8 @@ TEST(the_last_200_failures_are_kept_the_newest_first)
 TEST(an_event_is_found_in_hand_with_what_it_waits_for_and_afterwards)
 {
         const cel_message message = {.body = "{\"order\": 17}", .body_bytes = 13};
-        bridge_attempts attempts = {.n = 2, .key = "a/b c", .error = "answered 503", .status = 503};
+        bridge_attempts attempts = {
+                .history.n = 2, .key = "a/b c", .history.error = "answered 503", .history.status = 503};
         bridge_wait wait = {.not_before = CEL_TIME_NEVER, .attempts = &attempts};
         bridge_in_hand event;
         world w;

@@ -51,8 +51,8 @@ static void tell_in_hand(const search *s, const bridge_in_hand *in_hand)
 
         set_time(s, event, "since", in_hand->since);
         json_object_set_new(event, "key", bridge_json_text(attempts->key));
-        json_object_set_new(event, "attempts", json_integer(attempts->n));
-        json_object_set_new(event, "error", bridge_json_text(attempts->error));
+        json_object_set_new(event, "attempts", json_integer(attempts->history.n));
+        json_object_set_new(event, "error", bridge_json_text(attempts->history.error));
         if (attempts->leaves)
                 json_object_set_new(event, "waits_for", json_string("the broker's publisher confirm"));
         else if (is_sent)
@@ -86,7 +86,7 @@ static void look_at_fetched(const cel_message *message, void *arg)
                 return;
         json_t *event = add_event(s, "fetched", s->route ? s->route->config->name : NULL);
         if (s->route)
-                tell_delay(s, event, &(bridge_wait){.attempts = &(bridge_attempts){0}});
+                tell_delay(s, event, &(bridge_wait){.attempts = &(bridge_attempts){.history.n = 0}});
 }
 
 static void find_fetched(search *s, const bridge_source *source, const bridge_route *route)

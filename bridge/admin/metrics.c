@@ -4,6 +4,7 @@
  * bounded: what an event or an API says is none, unless there is a limit for how many of it are kept. */
 #include "bridge/admin/metrics.h"
 #include "base/digits.h"
+#include "bridge/route/blocking.h"
 #include "bridge/route/due_queue.h"
 #include "bridge/route/isolation.h"
 #include "bridge/route/self_limits.h"
@@ -78,6 +79,14 @@ static double open_seconds(const bridge_route *route, cel_time now)
 static double oldest_unsettled(const bridge_route *route, cel_time now)
 {
         return route->meter.oldest ? (double)(now.ns - route->meter.oldest->since.ns) / 1e9 : 0;
+}
+
+/* A paused route and an open circuit breaker have their own metrics. */
+static double blocked_seconds(const bridge_route *route, cel_time now)
+{
+        return route->paused || route->breaker.state == BRIDGE_BREAKER_OPEN
+                       ? 0
+                       : (double)bridge_blocked_ms(route, now) / 1e3;
 }
 
 static void put_settled(bridge_text *to, const bridge_metric *metric, const bridge_route *route)
@@ -459,6 +468,9 @@ static const bridge_metric metrics[] = {
         {"oldest_unsettled_seconds", GAUGE,
          "How long the route has been processing its oldest unacknowledged event.",
          .of_route = oldest_unsettled},
+        {"blocked_seconds", GAUGE,
+         "How long the oldest blocking event of an ordered route has held up its key, across redeliveries. 0 unless the route's state is blocked.",
+         .of_route = blocked_seconds},
         {"breaker_state", GAUGE, "Circuit breaker: 0 closed, 1 open, 2 half-open.",
          .of_route = breaker_state},
         {"breaker_open_seconds_total", COUNTER, "Total time for which the circuit breaker has been open.",

@@ -3,6 +3,7 @@
 
 #include "base/digits.h"
 #include "base/glob.h"
+#include "bridge/route/blocking.h"
 #include "bridge/route/fan_out.h"
 #include "bridge/route/isolation.h"
 #include "bridge/route/self_limits.h"
@@ -17,14 +18,14 @@
 
 enum { NUMBERS = 14, ROUTES_AT_ONCE = 16 /* between two yields */ };
 
-enum { KEYS_SHOWN = 10 }; /* of the isolation keys in trouble, for each route */
+enum { KEYS_SHOWN = 10 }; /* of the isolation keys in trouble and of the blocking events, for each route */
 
 static const char oldest_name[] = "oldest_unsettled_seconds";
 
 const char *const bridge_route_states[BRIDGE_ROUTE_STATES] = {
         [BRIDGE_ROUTE_RUNS] = "runs",           [BRIDGE_ROUTE_WAITS] = "waits",
         [BRIDGE_ROUTE_HALF_OPEN] = "half-open", [BRIDGE_ROUTE_OPEN] = "open",
-        [BRIDGE_ROUTE_PAUSED] = "paused",
+        [BRIDGE_ROUTE_BLOCKED] = "blocked",     [BRIDGE_ROUTE_PAUSED] = "paused",
 };
 
 bool bridge_route_consumes(const bridge_route *route)
@@ -103,7 +104,7 @@ static bool consumes(bridge_any_route any)
         return any.entry ? bridge_entry_is_open(any.entry) : bridge_route_consumes(any.route);
 }
 
-bridge_route_state bridge_route_state_of(bridge_any_route any)
+bridge_route_state bridge_route_state_of(bridge_any_route any, cel_time now)
 {
         const bridge_route *route = route_of(any);
 
@@ -111,6 +112,8 @@ bridge_route_state bridge_route_state_of(bridge_any_route any)
                 return BRIDGE_ROUTE_PAUSED;
         if (route->breaker.state == BRIDGE_BREAKER_OPEN)
                 return BRIDGE_ROUTE_OPEN;
+        if (bridge_blocking_next(route, NULL, now))
+                return BRIDGE_ROUTE_BLOCKED;
         if (route->breaker.state == BRIDGE_BREAKER_HALF_OPEN)
                 return BRIDGE_ROUTE_HALF_OPEN;
         return consumes(any) ? BRIDGE_ROUTE_RUNS : BRIDGE_ROUTE_WAITS;
@@ -215,6 +218,31 @@ static void set_keys_in_trouble(json_t *json, const bridge_route *route, cel_tim
         json_object_set_new(json, "keys_in_trouble_count", json_integer((json_int_t)n));
 }
 
+static void set_blocking(json_t *json, const bridge_route *route, cel_time now)
+{
+        json_t *shown = json_array();
+        json_int_t n = 0;
+
+        for (const bridge_in_hand *event = NULL; (event = bridge_blocking_next(route, event, now));) {
+                const bridge_history *history = &event->attempts->history;
+                const bridge_block *block = event->attempts->wait->block;
+                int64_t ms = bridge_ms_between(block->history.since, now);
+
+                if (n++ < KEYS_SHOWN)
+                        json_array_append_new(
+                                shown, json_pack("{s:o, s:o, s:o, s:f, s:I, s:o, s:b, s:b}", "id",
+                                                 bridge_json_text(bridge_blocking_id(event)), "order_key",
+                                                 bridge_json_text(block->order_key), "since",
+                                                 bridge_json_time(bridge_time_of_day_ms() - ms), "seconds",
+                                                 (double)ms / 1e3, "attempts", (json_int_t)history->n,
+                                                 "last_response", bridge_json_text(history->error), "stopped",
+                                                 block->stops, "skipping", block->skip != NULL));
+        }
+        json_object_set_new(json, "blocking", shown);
+        json_object_set_new(json, "blocking_count", json_integer(n));
+        json_object_set_new(json, "stalled", json_boolean(n > 0 && bridge_order_is_stalled(route)));
+}
+
 /* A histogram that is not cumulative, as pairs of upper bound in seconds and number of requests. The last bound is null. */
 static json_t *request_seconds_json(const bridge_histogram *took)
 {
@@ -261,7 +289,7 @@ json_t *bridge_route_json(const bridge_watch *watch, bridge_any_route any, cel_t
 
         for (size_t i = 0; json && i < NUMBERS; i++)
                 json_object_set_new(json, all.of[i].name, json_integer((json_int_t)all.of[i].n));
-        json_object_set_new(json, "state", json_string(bridge_route_states[bridge_route_state_of(any)]));
+        json_object_set_new(json, "state", json_string(bridge_route_states[bridge_route_state_of(any, now)]));
         json_object_set_new(json, oldest_name, json_real(oldest_seconds(route, now)));
         json_object_set_new(json, "request_seconds",
                             request_seconds_json(any.entry ? &any.entry->tally->phases[BRIDGE_ANSWER_TOTAL]
@@ -269,6 +297,8 @@ json_t *bridge_route_json(const bridge_watch *watch, bridge_any_route any, cel_t
         json_object_set_new(json, "limits", any.route ? limits_json(route, now) : json_array());
         if (any.route && route->config->flow.isolation_key)
                 set_keys_in_trouble(json, route, now);
+        if (route->lanes)
+                set_blocking(json, route, now);
         if (any.entry) {
                 json_object_set_new(json, "method", json_string(any.entry->config->method));
                 json_object_set_new(json, "answers", answers_json(any.entry->tally));
@@ -337,10 +367,8 @@ static int read_query(const bridge_routes_query *query, request *ret_request,
 static double attention(bridge_any_route any, bridge_route_state state)
 {
         static const unsigned urgent[BRIDGE_ROUTE_STATES] = {
-                [BRIDGE_ROUTE_PAUSED] = 2,
-                [BRIDGE_ROUTE_WAITS] = 3,
-                [BRIDGE_ROUTE_HALF_OPEN] = 4,
-                [BRIDGE_ROUTE_OPEN] = 5,
+                [BRIDGE_ROUTE_PAUSED] = 2,  [BRIDGE_ROUTE_WAITS] = 3, [BRIDGE_ROUTE_HALF_OPEN] = 4,
+                [BRIDGE_ROUTE_BLOCKED] = 5, [BRIDGE_ROUTE_OPEN] = 5,
         };
         const bridge_route *route = route_of(any);
         unsigned level = route->meter.dead_letters_failing ? 6
@@ -382,7 +410,7 @@ int bridge_choose_routes(const bridge_watch *watch, const bridge_routes_query *q
                 return CEL_ENOMEM;
         for (size_t i = 0; i < bridge_routes_n(watch); i++) {
                 bridge_any_route any = bridge_routes_get(watch, i);
-                bridge_route_state state = bridge_route_state_of(any);
+                bridge_route_state state = bridge_route_state_of(any, now);
 
                 if (wanted.route && !cel__glob_nocase(wanted.route, bridge_any_route_name(any)))
                         continue;

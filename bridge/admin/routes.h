@@ -14,7 +14,8 @@ typedef enum bridge_route_state {
         BRIDGE_ROUTE_RUNS,
         BRIDGE_ROUTE_WAITS, /* for its queue, or its broker */
         BRIDGE_ROUTE_HALF_OPEN,
-        BRIDGE_ROUTE_OPEN, /* its circuit breaker is open */
+        BRIDGE_ROUTE_BLOCKED, /* an event holds up its order key */
+        BRIDGE_ROUTE_OPEN,    /* its circuit breaker is open */
         BRIDGE_ROUTE_PAUSED,
         BRIDGE_ROUTE_STATES,
 } bridge_route_state;
@@ -32,7 +33,7 @@ size_t bridge_routes_n(const bridge_watch *watch);
 bridge_any_route bridge_routes_get(const bridge_watch *watch, size_t i);
 bridge_any_route bridge_routes_find(const bridge_watch *watch, const char *name, size_t name_bytes);
 const char *bridge_any_route_name(bridge_any_route any);
-bridge_route_state bridge_route_state_of(bridge_any_route any);
+bridge_route_state bridge_route_state_of(bridge_any_route any, cel_time now);
 
 /* Does the route consume its source at every broker? That includes a source that it shares with other routes. */
 bool bridge_route_consumes(const bridge_route *route);

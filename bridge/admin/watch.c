@@ -5,8 +5,10 @@
 #include "bridge/admin/admin.h"
 #include "bridge/admin/routes.h"
 #include "bridge/config/uses.h"
+#include "bridge/route/blocking.h"
 #include "bridge/route/opening.h"
 #include "bridge/route/source.h"
+#include "bridge/text/json.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -299,6 +301,11 @@ static const char *find_open(const bridge_route *route)
         return route->breaker.state == BRIDGE_BREAKER_OPEN ? route->config->name : NULL;
 }
 
+static const char *find_park_failing(const bridge_route *route)
+{
+        return route->meter.parks_failing ? route->config->name : NULL;
+}
+
 static const char *find_deleting(const bridge_route *route)
 {
         return bridge_deletes_unasked(route->config) && route->unmatched > 0 ? route->config->name : NULL;
@@ -314,6 +321,63 @@ static const char *find_expiring(const bridge_route *route)
         return bridge_route_certificate_expires(route) ? route->config->name : NULL;
 }
 
+/* Append a word to a command line, quoted for a shell. */
+static void put_shell_word(bridge_text *to, const char *word)
+{
+        bridge_text_puts(to, "'");
+        for (; *word; word++)
+                bridge_text_put(to, *word == '\'' ? "'\\''" : word, *word == '\'' ? 4 : 1);
+        bridge_text_puts(to, "'");
+}
+
+static void add_blocking_note(const bridge_route *route, const bridge_in_hand *event, cel_time now,
+                              bool with_details, json_t *notes)
+{
+        const bridge_history *history = &event->attempts->history;
+        const bridge_block *block = event->attempts->wait->block;
+        int64_t seconds = bridge_ms_between(block->history.since, now) / 1000;
+        const char *id = bridge_blocking_id(event);
+        bridge_text text = {.bytes_max = 4 * (size_t)BRIDGE_ERROR_BYTES};
+
+        bridge_text_printf(
+                &text, "route %s is blocked%s: an event has held up its key for %s", route->config->name,
+                block->stops                     ? " and has stopped consuming"
+                : bridge_order_is_stalled(route) ? ", and its prefetch is full, so other keys are stalled"
+                                                 : "",
+                bridge_duration(seconds * 1000).text);
+        if (with_details) {
+                bridge_text_printf(
+                        &text,
+                        " (id=%s order_key=%s attempts=%u; last response: %s); to dead-letter the event: celadon bridge skip CONFIG %s",
+                        bridge_log_text(id).text, bridge_log_text(block->order_key).text, history->n,
+                        *history->error ? history->error : "none", *id == '-' ? "-- " : "");
+                put_shell_word(&text, id);
+        }
+        if (text.error == 0)
+                json_array_append_new(notes, bridge_json_text(text.bytes));
+        bridge_text_fini(&text);
+}
+
+void bridge_watch_find_blocking(const bridge_watch *watch, cel_time now, bool with_details, json_t *notes)
+{
+        size_t n = 0;
+
+        for (size_t i = 0; i < watch->fleet->routes_n; i++) {
+                const bridge_route *route = watch->fleet->routes[i];
+
+                if (bridge_route_state_of((bridge_any_route){.route = watch->fleet->routes[i]}, now) !=
+                    BRIDGE_ROUTE_BLOCKED)
+                        continue;
+                for (const bridge_in_hand *event = NULL; (event = bridge_blocking_next(route, event, now));)
+                        if (n++ < REMARKS_MAX)
+                                add_blocking_note(route, event, now, with_details, notes);
+        }
+        if (n > REMARKS_MAX)
+                json_array_append_new(
+                        notes, json_sprintf("%zu more events are blocking: see GET /routes?state=blocked",
+                                            n - REMARKS_MAX));
+}
+
 void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes)
 {
         static const char deletes[] =
@@ -325,6 +389,9 @@ void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes)
                  "the broker rejected the latest messages of %zu more routes"},
                 {find_open, NULL, "the circuit breaker of route %s is open",
                  "the circuit breakers of %zu more routes are open"},
+                {find_park_failing, NULL,
+                 "route %s could not publish its latest event to a delay queue; the log has the reason",
+                 "%zu more routes could not publish to a delay queue"},
                 {find_deleting, NULL, deletes, "%zu more routes have deleted unmatched events"},
                 {find_matchless, NULL, "route %s has matched no event so far: check its \"match\" filter",
                  "%zu more routes have matched no event so far"},
@@ -337,7 +404,7 @@ void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes)
 
 /* --- Routes and stages ------------------------------------------------------------------------ */
 
-/* systemd shows it in `systemctl status`. */
+/* systemd shows it in `systemctl status`. No timer updates the status, so a route is blocked only by an event that has reached order_block_max. */
 static void tell_status(const bridge_watch *watch)
 {
         unsigned in_state[BRIDGE_ROUTE_STATES] = {0};
@@ -346,7 +413,7 @@ static void tell_status(const bridge_watch *watch)
         if (watch->stage != BRIDGE_RUNNING)
                 return;
         for (size_t i = 0; i < bridge_routes_n(watch); i++)
-                in_state[bridge_route_state_of(bridge_routes_get(watch, i))]++;
+                in_state[bridge_route_state_of(bridge_routes_get(watch, i), (cel_time){0})]++;
         int n = snprintf(status, sizeof(status), "STATUS=%zu routes", bridge_routes_n(watch));
         for (unsigned i = 0; i < BRIDGE_ROUTE_STATES; i++)
                 if (in_state[i] > 0)

@@ -126,8 +126,8 @@ TEST(an_order_that_is_none_is_refused)
         check_bad(ROUTE("lane_depth: 3"),
                   "f:3:13: \"lane_depth\" requires \"order: key\" or \"order: queue\"; set \"order\" "
                   "or remove this setting\n");
-        check_bad(ROUTE("order: queue, on_block: wait"),
-                  "f:3:25: \"on_block\" is \"wait\"; use dead_letter or stop\n");
+        check_bad(ROUTE("order: queue, on_block: skip"),
+                  "f:3:25: \"on_block\" is \"skip\"; use dead_letter, stop or wait\n");
 }
 
 /* --- An order that holds when a bridge is cut off --------------------------------------------- */

@@ -18,7 +18,7 @@ void bridge_attribution_note_delivery(bridge_attribution *attribution, const bri
         else if (bridge_ms_between(attribution->period_began, now) >= PERIOD_MS)
                 *attribution = (bridge_attribution){.failures_max[1] = attribution->failures_max[0],
                                                     .period_began = now};
-        unsigned failures = MAX(MIN(attempts->n, FAILURES_MAX), attempts->blamed);
+        unsigned failures = MAX(MIN(attempts->history.n, FAILURES_MAX), attempts->history.blamed);
 
         attribution->failures_max[0] = MAX(attribution->failures_max[0], failures);
 }
@@ -33,7 +33,7 @@ bridge_diagnosis bridge_attribute_failure(const bridge_attribution *attribution,
 
         return (bridge_diagnosis){.is_failure = true,
                                   .is_suspect = is_suspect,
-                                  .is_attributed = is_suspect && attempts->blamed >= tolerated,
+                                  .is_attributed = is_suspect && attempts->history.blamed >= tolerated,
                                   .has_history = attribution->period_began.ns > 0 ||
                                                  attribution->deliveries == PERIOD_DELIVERIES,
                                   .tolerated = tolerated};

@@ -43,7 +43,7 @@ bool bridge_breaker_is_tripped(const bridge_breaker *breaker)
 
 bool bridge_breaker_has_success_since(const bridge_breaker *breaker, const bridge_attempts *attempts)
 {
-        return bridge_is_retry(attempts) && breaker->last_success.ns > attempts->last_failed.ns;
+        return bridge_is_retry(attempts) && breaker->last_success.ns > attempts->history.last_failed.ns;
 }
 
 /* --- Before a request ------------------------------------------------------------------------- */
@@ -73,7 +73,7 @@ bool bridge_breaker_is_probe(const bridge_breaker *breaker, const bridge_attempt
                        (bridge_is_retry(attempts) &&
                         bridge_ms_between(breaker->tripped_at, now) >= BRIDGE_BRIEF_TRIP_MS);
         return bridge_is_retry(attempts) && !bridge_breaker_has_success_since(breaker, attempts) &&
-               !attempts->keeps_backoff && !attempts->caller && !breaker->settings.off;
+               !attempts->history.keeps_backoff && !attempts->caller && !breaker->settings.off;
 }
 
 int64_t bridge_breaker_probe_interval_ms(const bridge_breaker *breaker)
@@ -189,7 +189,7 @@ static bool indicates_outage(const bridge_breaker *breaker, const bridge_attempt
 {
         return !bridge_breaker_has_success_since(breaker, attempts) &&
                (!bridge_is_retry(attempts) || breaker->failing_since.ns == 0 ||
-                bridge_ms_between(attempts->last_failed, breaker->failing_since) > 1);
+                bridge_ms_between(attempts->history.last_failed, breaker->failing_since) > 1);
 }
 
 void bridge_breaker_fail(bridge_breaker *breaker, const bridge_attempts *attempts,

@@ -165,7 +165,7 @@ TEST(retries_trip_the_breaker_of_a_bridge_that_starts_during_an_outage)
 
         api_init(&a);
         for (unsigned i = 0; i < 10; i++)
-                attempt(&a, &(bridge_attempts){.blamed = 1, .last_failed = {1}}, 503);
+                attempt(&a, &(bridge_attempts){.history.blamed = 1, .history.last_failed = {1}}, 503);
         CHECK_INT(a.breaker.state, BRIDGE_BREAKER_OPEN);
         pass_ms(&a, 60000);
         new_events(&a, 1, 204);

@@ -44,12 +44,12 @@ static inline bridge_diagnosis finish(api *a, bridge_attempts *event, const brid
                 bridge_control_record(&a->control, event, &outcome, sent, in_flight, a->now);
 
         if (diagnosis.is_failure) {
-                event->last_failed = sent->at;
-                event->blamed += event->blamed == 0 || diagnosis.is_suspect;
+                event->history.last_failed = sent->at;
+                event->history.blamed += event->history.blamed == 0 || diagnosis.is_suspect;
         }
         if (outcome.verdict.class == BRIDGE_OK)
                 bridge_attribution_note_delivery(&a->attribution, event, a->now);
-        event->n++;
+        event->history.n++;
         pass_ms(a, 0);
         return diagnosis;
 }

@@ -19,15 +19,15 @@ static bridge_route_config route(void)
 
 static bridge_attempts refused(void)
 {
-        bridge_attempts attempts = {.n = 2,
-                                    .first_ms = 1000,
-                                    .last_ms = 61000,
-                                    .status = 503,
-                                    .error = "HTTP 503",
+        bridge_attempts attempts = {.history.n = 2,
+                                    .history.first_ms = 1000,
+                                    .history.last_ms = 61000,
+                                    .history.status = 503,
+                                    .history.error = "HTTP 503",
                                     .key = "id-1",
-                                    .answer_headers = "{\"retry-after\":\"5\"}",
-                                    .answer_body_n = 4};
-        memcpy(attempts.answer_body, "busy", 4);
+                                    .history.answer_headers = "{\"retry-after\":\"5\"}",
+                                    .history.answer_body_n = 4};
+        memcpy(attempts.history.answer_body, "busy", 4);
         return attempts;
 }
 
@@ -156,10 +156,10 @@ TEST(all_of_it_has_4_kib_and_what_was_answered_gets_the_rest)
         longest[255] = '\0';
         memset(url, 'u', sizeof(url) - 1);
         url[sizeof(url) - 1] = '\0';
-        memcpy(attempts.error, longest, sizeof(longest));
+        memcpy(attempts.history.error, longest, sizeof(longest));
         memcpy(attempts.key, longest, sizeof(longest));
-        memset(attempts.answer_headers, 'h', sizeof(attempts.answer_headers) - 1);
-        attempts.answer_body_n = sizeof(attempts.answer_body);
+        memset(attempts.history.answer_headers, 'h', sizeof(attempts.history.answer_headers) - 1);
+        attempts.history.answer_body_n = sizeof(attempts.history.answer_body);
         config.to.url = url;
         config.to.cloudevents.mode = BRIDGE_CLOUDEVENTS_BINARY;
         cel_message message = {.exchange = longest,
@@ -182,7 +182,7 @@ TEST(the_whole_beginning_of_a_body_is_kept_where_there_is_room)
         bridge_route_config config = route();
         bridge_attempts attempts = refused();
 
-        attempts.answer_body_n = sizeof(attempts.answer_body);
+        attempts.history.answer_body_n = sizeof(attempts.history.answer_body);
         config.to.cloudevents.mode = BRIDGE_CLOUDEVENTS_BINARY;
         cel_auto(cel_headers) *headers = write(&config, &(cel_message){0}, BRIDGE_MAX_AGE, &attempts);
         CHECK_INT(bytes_of(headers, "x-celadon-response-body"), 23 + 1368);
@@ -349,9 +349,9 @@ TEST(what_is_replayed_is_the_event_that_it_was_with_no_attempts)
         CHECK_STR(origin.message.exchange, "nova");
         CHECK_STR(origin.message.routing_key, "notifications.info");
         CHECK_INT(bridge_park_restore(&message, NOON_MS, 1000, &attempts), 0);
-        CHECK_INT(attempts.n, 0);
-        CHECK_INT(attempts.first_ms, 0);
-        CHECK(attempts.maybe_delivered); /* of that, nothing has changed */
+        CHECK_INT(attempts.history.n, 0);
+        CHECK_INT(attempts.history.first_ms, 0);
+        CHECK(attempts.history.maybe_delivered); /* of that, nothing has changed */
         bridge_origin_fini(&origin);
         bridge_letter_fini(&letter);
 }

@@ -12,6 +12,15 @@ bool bridge_is_parked(const cel_message *message)
         return cel_headers_get_int(message->headers, BRIDGE_NOT_BEFORE, &not_before_ms) == 0;
 }
 
+bool bridge_may_be_delivered(const cel_message *message, const bridge_attempts *attempts)
+{
+        int64_t maybe = 0;
+
+        return attempts->history.maybe_delivered || message->redelivered ||
+               (bridge_is_parked(message) &&
+                cel_headers_get_int(message->headers, BRIDGE_MAYBE, &maybe) == 0 && maybe == 1);
+}
+
 int bridge_parked_for(const cel_message *message, char **ret_route)
 {
         *ret_route = NULL;
@@ -47,23 +56,25 @@ int64_t bridge_park_restore(const cel_message *message, int64_t now_ms, int64_t 
                 return 0;
         if (cel_headers_get_str(message->headers, BRIDGE_BECAUSE, &because) == 0)
                 attempts->delay = bridge_delay_find(because);
-        attempts->n = (unsigned)read_number(message, BRIDGE_ATTEMPTS, 0, INT32_MAX);
-        attempts->counted = (unsigned)read_number(message, BRIDGE_COUNTED, 0, INT32_MAX);
-        attempts->blamed = (unsigned)read_number(message, BRIDGE_BLAMED, 0, INT32_MAX);
-        attempts->attributed = (unsigned)read_number(message, BRIDGE_ATTRIBUTED, 0, attempts->blamed);
-        bool was_refused = attempts->blamed + attempts->counted + read_number(message, BRIDGE_DOUBTED, 0, 1) >
+        attempts->history.n = (unsigned)read_number(message, BRIDGE_ATTEMPTS, 0, INT32_MAX);
+        attempts->history.counted = (unsigned)read_number(message, BRIDGE_COUNTED, 0, INT32_MAX);
+        attempts->history.blamed = (unsigned)read_number(message, BRIDGE_BLAMED, 0, INT32_MAX);
+        attempts->history.attributed =
+                (unsigned)read_number(message, BRIDGE_ATTRIBUTED, 0, attempts->history.blamed);
+        bool was_refused = attempts->history.blamed + attempts->history.counted +
+                                   read_number(message, BRIDGE_DOUBTED, 0, 1) >
                            0;
-        attempts->maybe_delivered = read_number(message, BRIDGE_MAYBE, 0, 1) == 1;
-        attempts->first_ms = read_number(message, BRIDGE_FIRST_MS, 0, now_ms);
-        attempts->age_ms = read_number(message, BRIDGE_AGE_MS, 0, AGE_MS_MAX);
+        attempts->history.maybe_delivered = read_number(message, BRIDGE_MAYBE, 0, 1) == 1;
+        attempts->history.first_ms = read_number(message, BRIDGE_FIRST_MS, 0, now_ms);
+        attempts->history.age_ms = read_number(message, BRIDGE_AGE_MS, 0, AGE_MS_MAX);
         attempts->parked_at =
                 time_before(attempts->since, now_ms - read_number(message, BRIDGE_PARKED_MS, 0, now_ms));
         if (was_refused) {
                 int64_t last_ms =
                         read_number(message, BRIDGE_LAST_MS, 0, now_ms); /* version 0.2 does not write this */
 
-                attempts->last_failed = last_ms > 0 ? time_before(attempts->since, now_ms - last_ms)
-                                                    : attempts->parked_at;
+                attempts->history.last_failed = last_ms > 0 ? time_before(attempts->since, now_ms - last_ms)
+                                                            : attempts->parked_at;
         }
         int64_t not_before_ms = read_number(message, BRIDGE_NOT_BEFORE, 0, INT64_MAX);
         int64_t wait_ms = read_number(message, BRIDGE_NOT_BEFORE, now_ms, now_ms + wait_ms_max) - now_ms;

@@ -32,6 +32,9 @@
 /* Was this message parked? Its original exchange and routing key are then in its headers. */
 bool bridge_is_parked(const cel_message *message);
 
+/* May the API have processed the event? Another process may have sent an event that RabbitMQ redelivers. */
+bool bridge_may_be_delivered(const cel_message *message, const bridge_attempts *attempts);
+
 /* Get the route that parked or replayed the message. If several routes share the source, only that route processes the message.
  * Owns:   *ret_route is yours; NULL: the message is for all routes.
  * Errors: CEL_ENOMEM. */

@@ -31,19 +31,19 @@ TEST(what_was_known_of_an_event_comes_back_with_it)
                 .since = {4000 * CEL_NS_PER_MS}}; /* the clock began after the first attempt */
 
         CHECK_INT(bridge_park_restore(&(cel_message){.headers = headers}, NOW_MS, 60000, &attempts), 3000);
-        CHECK_INT(attempts.n, 7);
-        CHECK_INT(attempts.counted, 4);
-        CHECK_INT(attempts.blamed, 2);
-        CHECK_INT(attempts.last_failed.ns, 2000 * CEL_NS_PER_MS);
-        CHECK(attempts.maybe_delivered);
-        CHECK(attempts.first_ms == NOW_MS - 5000);
-        CHECK_INT(attempts.age_ms, 4000);
+        CHECK_INT(attempts.history.n, 7);
+        CHECK_INT(attempts.history.counted, 4);
+        CHECK_INT(attempts.history.blamed, 2);
+        CHECK_INT(attempts.history.last_failed.ns, 2000 * CEL_NS_PER_MS);
+        CHECK(attempts.history.maybe_delivered);
+        CHECK(attempts.history.first_ms == NOW_MS - 5000);
+        CHECK_INT(attempts.history.age_ms, 4000);
         CHECK_INT(attempts.delay, BRIDGE_DELAY_BREAKER);
 
         cel_headers_remove(headers, BRIDGE_BECAUSE); /* as parked by an older version, without this header */
         attempts = (bridge_attempts){0};
         CHECK_INT(bridge_park_restore(&(cel_message){.headers = headers}, NOW_MS, 60000, &attempts), 3000);
-        CHECK_INT(attempts.n, 7);
+        CHECK_INT(attempts.history.n, 7);
 }
 
 TEST(a_parked_event_is_for_the_route_that_parked_it_and_any_other_for_all)
@@ -72,7 +72,7 @@ TEST(an_event_that_was_not_parked_brings_nothing)
         cel_headers_remove(headers, BRIDGE_NOT_BEFORE); /* as a dead letter that was published again */
         CHECK_INT(bridge_park_restore(&(cel_message){.headers = headers}, NOW_MS, 60000, &attempts), 0);
         CHECK_INT(bridge_park_restore(&(cel_message){0}, NOW_MS, 60000, &attempts), 0);
-        CHECK_INT(attempts.n, 0);
+        CHECK_INT(attempts.history.n, 0);
 }
 
 TEST(a_clock_that_was_set_makes_no_wait_longer_and_no_event_older_or_younger)
@@ -82,9 +82,9 @@ TEST(a_clock_that_was_set_makes_no_wait_longer_and_no_event_older_or_younger)
         cel_message message = {.headers = headers};
 
         CHECK_INT(bridge_park_restore(&message, NOW_MS - 86400000, 60000, &attempts), 60000);
-        CHECK(attempts.first_ms == NOW_MS - 86400000);
+        CHECK(attempts.history.first_ms == NOW_MS - 86400000);
         CHECK_INT(bridge_park_restore(&message, NOW_MS + 86400000, 60000, &attempts), 0);
-        CHECK_INT(attempts.age_ms, 4000);
+        CHECK_INT(attempts.history.age_ms, 4000);
 }
 
 TEST(a_clock_that_was_set_back_makes_an_event_wait_for_no_longer_than_its_rungs_had_left)
@@ -132,9 +132,9 @@ TEST(numbers_that_make_no_sense_are_brought_to_sense)
         CHECK_INT(cel_headers_set_str(headers, BRIDGE_COUNTED, "many"), 0);
         CHECK_INT(cel_headers_set_int(headers, BRIDGE_BLAMED, INT64_MAX), 0);
         CHECK_INT(bridge_park_restore(&(cel_message){.headers = headers}, NOW_MS, 60000, &attempts), 0);
-        CHECK_INT(attempts.n, 0);
-        CHECK_INT(attempts.counted, 0);
-        CHECK_INT(attempts.blamed, INT32_MAX);
+        CHECK_INT(attempts.history.n, 0);
+        CHECK_INT(attempts.history.counted, 0);
+        CHECK_INT(attempts.history.blamed, INT32_MAX);
 }
 
 static void check_text(const cel_headers *headers, const char *name, const char *expected)

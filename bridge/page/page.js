@@ -12,6 +12,7 @@ const LONG_WORD = /(\S{41,})/ // only such a word may be split between two lines
 // The names are those of the admin API and of `celadon top`.
 const STATES = {
   open: { look: 'bad', means: 'the circuit breaker is open' },
+  blocked: { look: 'bad', means: 'a failing event holds up later events with its order key' },
   'half-open': { look: 'bad', means: 'the circuit breaker is half-open' },
   waits: { look: 'warn', means: 'the route waits for its queue or broker' },
   paused: { look: 'warn', means: 'an operator has paused the route' },

@@ -102,7 +102,7 @@ TEST(a_header_goes_before_a_body_and_a_delay_before_retry_after)
               "{\"status\": \"OK\"}");
         CHECK_INT(w.outcome.verdict.class, BRIDGE_RETRY);
         CHECK_INT(w.outcome.retry_after.ms, 7000);
-        CHECK_STR(w.attempts.error, "HTTP 200: RETRY");
+        CHECK_STR(w.attempts.history.error, "HTTP 200: RETRY");
 }
 
 TEST(a_body_is_heard_beside_a_2xx_only_and_a_header_beside_any_status)
@@ -173,7 +173,7 @@ TEST(a_response_has_the_first_verdict_whose_conditions_hold)
 
                 judge_for(&w, cases[i].settings, cases[i].headers, cases[i].body);
                 CHECK_INT(w.outcome.verdict.class, cases[i].class);
-                CHECK(!w.outcome.verdict.ambiguous && !w.attempts.maybe_delivered);
+                CHECK(!w.outcome.verdict.ambiguous && !w.attempts.history.maybe_delivered);
         }
 }
 
@@ -183,7 +183,8 @@ TEST(a_failure_that_conditions_find_is_reported_with_the_body_without_secrets)
 
         judge_for(&w, "answer: {ok: 'json:/ok eq true'}", "",
                   "{\"ok\": false, \"error\": \"no channel\", \"token\": \"hush\"}");
-        CHECK_STR(w.attempts.error, "HTTP 200: {\"ok\": false, \"error\": \"no channel\", \"token\": ***}");
+        CHECK_STR(w.attempts.history.error,
+                  "HTTP 200: {\"ok\": false, \"error\": \"no channel\", \"token\": ***}");
 }
 
 TEST(a_response_that_cannot_be_read_is_ambiguous)
@@ -211,8 +212,8 @@ TEST(a_response_that_cannot_be_read_is_ambiguous)
                          i % 2 ? "reject" : "retry");
                 judge_for(&w, settings, cases[i / 2].headers, cases[i / 2].body);
                 CHECK_INT(w.outcome.verdict.class, i % 2 ? BRIDGE_REJECT : BRIDGE_RETRY);
-                CHECK(w.outcome.verdict.ambiguous && w.attempts.maybe_delivered);
-                CHECK(strstr(w.attempts.error, "(the response body "));
+                CHECK(w.outcome.verdict.ambiguous && w.attempts.history.maybe_delivered);
+                CHECK(strstr(w.attempts.history.error, "(the response body "));
         }
 }
 
@@ -226,10 +227,10 @@ TEST(of_a_failure_some_headers_and_the_beginning_of_the_body_are_kept)
         judge(&w, 503,
               "X-Request-Id: a\"b\r\nRetry-After: 5\r\nSet-Cookie: session=secret\r\nServer: nginx\r\n",
               body);
-        CHECK_STR(w.attempts.answer_headers,
+        CHECK_STR(w.attempts.history.answer_headers,
                   "{\"retry-after\":\"5\",\"x-request-id\":\"a\\\"b\",\"server\":\"nginx\"}");
-        CHECK_INT(w.attempts.answer_body_n, BRIDGE_ANSWER_BODY_BYTES);
-        CHECK(memcmp(w.attempts.answer_body, body, BRIDGE_ANSWER_BODY_BYTES) == 0);
+        CHECK_INT(w.attempts.history.answer_body_n, BRIDGE_ANSWER_BODY_BYTES);
+        CHECK(memcmp(w.attempts.history.answer_body, body, BRIDGE_ANSWER_BODY_BYTES) == 0);
 }
 
 TEST(a_header_that_is_too_long_is_left_out_and_those_behind_it_are_not)
@@ -239,7 +240,7 @@ TEST(a_header_that_is_too_long_is_left_out_and_those_behind_it_are_not)
 
         snprintf(headers, sizeof(headers), "X-Request-Id: %0600d\r\nServer: nginx\r\n", 0);
         judge(&w, 400, headers, "");
-        CHECK_STR(w.attempts.answer_headers, "{\"server\":\"nginx\"}");
+        CHECK_STR(w.attempts.history.answer_headers, "{\"server\":\"nginx\"}");
 }
 
 TEST(of_a_success_nothing_is_kept)
@@ -247,6 +248,6 @@ TEST(of_a_success_nothing_is_kept)
         world w = {0};
 
         judge(&w, 200, "Server: nginx\r\n", "fine");
-        CHECK_STR(w.attempts.answer_headers, "");
-        CHECK_INT(w.attempts.answer_body_n, 0);
+        CHECK_STR(w.attempts.history.answer_headers, "");
+        CHECK_INT(w.attempts.history.answer_body_n, 0);
 }

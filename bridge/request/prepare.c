@@ -120,10 +120,10 @@ bool bridge_is_too_large(const bridge_route_config *route, const cel_notificatio
         size_t max = route->message_bytes_max;
 
         if (n->raw->body_bytes > max)
-                snprintf(attempts->error, sizeof(attempts->error),
+                snprintf(attempts->history.error, sizeof(attempts->history.error),
                          "the event has %zu bytes, but max_message is %zu", n->raw->body_bytes, max);
         else if (n->text_bytes > max)
-                snprintf(attempts->error, sizeof(attempts->error),
+                snprintf(attempts->history.error, sizeof(attempts->history.error),
                          "the event has %zu bytes when decompressed, but max_message is %zu", n->text_bytes,
                          max);
         else
@@ -159,12 +159,12 @@ int bridge_prepare(const bridge_route_config *route, const bridge_event *event, 
         if (bridge_is_too_large(route, event->notification, attempts))
                 return CEL_EINVAL;
         *ret_reason = BRIDGE_UNPROCESSABLE;
-        int r = *attempts->key ? 0 : bridge_event_key(route, event, attempts->key, attempts->error);
+        int r = *attempts->key ? 0 : bridge_event_key(route, event, attempts->key, attempts->history.error);
 
         with_key.key = attempts->key;
         if (r >= 0)
-                r = bridge_request_new(route, &with_key, attempts->error, &request);
-        if (r >= 0 && !fits_batch(route, request, attempts->error))
+                r = bridge_request_new(route, &with_key, attempts->history.error, &request);
+        if (r >= 0 && !fits_batch(route, request, attempts->history.error))
                 r = CEL_EINVAL;
         if (r >= 0)
                 *ret_request = CEL_TAKE(request);

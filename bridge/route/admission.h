@@ -12,13 +12,15 @@ typedef enum bridge_turn {
         BRIDGE_TURN_GO,    /* make an attempt, then call bridge_complete_attempt() */
         BRIDGE_TURN_STOP,  /* requeue the event */
         BRIDGE_TURN_LATER, /* move the event to a delay queue for `later_ms`, unless the event has expired */
-        BRIDGE_TURN_TOO_OLD, /* the event has reached max_age while its isolation key was failing */
+        BRIDGE_TURN_TOO_OLD,  /* the event has reached max_age while its isolation key was failing */
+        BRIDGE_TURN_OPERATOR, /* the operator wants the event skipped, or retried now: see blocking.h */
 } bridge_turn;
 
 /* The state of one event between its attempts. */
 typedef struct bridge_wait {
         const bridge_attempts *attempts; /* borrowed */
         const cel_notification *ordered; /* borrowed; the event, if its route is ordered */
+        struct bridge_block *block;      /* borrowed; NULL: the event has no order key */
         struct bridge_tenant *tenant;    /* borrowed; NULL: the route has no isolation_key */
 
         cel_time not_before; /* the end of the backoff, or the event's turn by the rate */

@@ -93,7 +93,7 @@ int bridge_send(cel_ctx *ctx, bridge_route *route, cel_http_request *http, bridg
         http->timings = &timings;
         http->failure = &failure;
         http->close_after_5xx = true; /* a balancer may send the next connection to a healthy server */
-        http->new_connection = attempts->needs_new_connection ||
+        http->new_connection = attempts->history.needs_new_connection ||
                                bridge_breaker_is_probe(&route->breaker, attempts, begun);
         route->meter.inflight++;
         int r = bridge_target_send(ctx, route->target, http, &response, &unfollowed);
@@ -112,7 +112,7 @@ int bridge_send(cel_ctx *ctx, bridge_route *route, cel_http_request *http, bridg
         if (attempts->caller && ret_outcome->verdict.ambiguous && rejects_ambiguous_calls(route->config))
                 ret_outcome->verdict.class = BRIDGE_REJECT;
         if (unfollowed)
-                snprintf(attempts->error, sizeof(attempts->error), "HTTP %d: the redirect %s",
+                snprintf(attempts->history.error, sizeof(attempts->history.error), "HTTP %d: the redirect %s",
                          ret_outcome->status, unfollowed);
         bridge_meter_attempt(&route->meter, ret_outcome, &timings, us);
         *ret_response = response;
@@ -130,16 +130,17 @@ int bridge_make_attempt(cel_ctx *ctx, bridge_route *route, const cel_notificatio
         cel_http_request http;
         CEL_WITHIN_MS(ctx, ms);
 
-        attempts->last_ms = bridge_time_of_day_ms();
-        if (attempts->first_ms == 0)
-                attempts->first_ms = attempts->last_ms;
-        int r = bridge_request_complete(request,
-                                        &(bridge_attempt){.n = attempts->n + 1,
-                                                          .first_ms = attempts->first_ms,
-                                                          .redelivered = n->raw->redelivered,
-                                                          .maybe_delivered = attempts->maybe_delivered,
-                                                          .deadline_ms = caller ? ms : 0},
-                                        &http);
+        attempts->history.last_ms = bridge_time_of_day_ms();
+        if (attempts->history.first_ms == 0)
+                attempts->history.first_ms = attempts->history.last_ms;
+        int r = bridge_request_complete(
+                request,
+                &(bridge_attempt){.n = attempts->history.n + 1,
+                                  .first_ms = attempts->history.first_ms,
+                                  .redelivered = n->raw->redelivered,
+                                  .maybe_delivered = attempts->history.maybe_delivered,
+                                  .deadline_ms = caller ? ms : 0},
+                &http);
 
         if (r < 0) {
                 bridge_answer_judge_failure(ctx, route->config, r, &(cel_http_failure){0}, attempts,
@@ -178,8 +179,8 @@ static int try_until_answered(cel_ctx *ctx, bridge_route *route, const cel_notif
                 wait->not_before = cel_time_add_ms(cel_ctx_now(ctx), decision.wait_ms);
                 wait->retry = decision.wait_ms > 0;
         }
-        if (attempts->n == 0)
-                snprintf(attempts->error, sizeof(attempts->error),
+        if (attempts->history.n == 0)
+                snprintf(attempts->history.error, sizeof(attempts->history.error),
                          "the caller's timeout expired before a request could be sent");
         return 0;
 }
@@ -265,11 +266,11 @@ int bridge_response_to_message(const bridge_route *route, const cel_http_respons
                                const bridge_attempts *attempts, cel_message *message,
                                cel_headers **ret_headers)
 {
-        const char *error = response ? NULL : attempts->error;
+        const char *error = response ? NULL : attempts->history.error;
 
         if (response && !put_answer(route, response, message))
                 error = BRIDGE_ANSWER_TOO_LONG;
-        int r = make_reply_headers(response, attempts->status, error, ret_headers);
+        int r = make_reply_headers(response, attempts->history.status, error, ret_headers);
         if (r < 0)
                 return r;
         message->headers = *ret_headers;
@@ -328,9 +329,9 @@ int bridge_deliver_call(cel_ctx *ctx, bridge_route *route, const cel_notificatio
 
         attempts->caller = &caller;
         int r = bridge_call(ctx, route, call, request, attempts);
-        bridge_reason reason = caller.answer               ? BRIDGE_HTTP_STATUS
-                               : attempts->maybe_delivered ? BRIDGE_AMBIGUOUS
-                                                           : BRIDGE_MAX_AGE;
+        bridge_reason reason = caller.answer                       ? BRIDGE_HTTP_STATUS
+                               : attempts->history.maybe_delivered ? BRIDGE_AMBIGUOUS
+                                                                   : BRIDGE_MAX_AGE;
 
         if (r >= 0 && caller.ok)
                 bridge_journal_delivered(route, call);

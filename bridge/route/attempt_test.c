@@ -83,9 +83,9 @@ TEST(a_call_is_tried_until_the_next_attempt_would_come_too_late)
         for (int i = 0; i < 5; i++)
                 fixture_advance_ms(&w.f, 500);
         CHECK_RESULT(task, 0);
-        CHECK(w.attempts.n >= 2);
+        CHECK(w.attempts.history.n >= 2);
         CHECK(!w.caller.answer && !w.caller.ok);
-        CHECK(strstr(w.attempts.error, "127.0.0.1"));
+        CHECK(strstr(w.attempts.history.error, "127.0.0.1"));
         world_fini(&w);
 }
 
@@ -127,7 +127,7 @@ TEST(a_call_that_nobody_else_can_answer_is_made_even_then_but_once)
         cel_task *task = fixture_spawn(&w.f, "call", call, &w);
         fixture_settle(&w.f);
         CHECK_RESULT(task, CEL_ECANCELED);
-        CHECK_INT(w.attempts.n, 1);
+        CHECK_INT(w.attempts.history.n, 1);
         world_fini(&w);
 }
 
@@ -189,7 +189,7 @@ static void check_answered(const int *statuses, bool retry_ambiguous, int expect
         cel_task *task = fixture_spawn(&a.w.f, "call", call, &a.w);
         fixture_wait(&a.w.f, task);
         CHECK_RESULT(task, 0);
-        CHECK_INT(a.w.attempts.status, expected_status);
+        CHECK_INT(a.w.attempts.history.status, expected_status);
         CHECK_INT(a.w.caller.ok, expected_ok);
         CHECK_INT(cel_http_response_status(a.w.caller.answer), expected_status);
         CHECK_BYTES(cel_http_response_body(a.w.caller.answer, &n), "said", 4);

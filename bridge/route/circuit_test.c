@@ -294,7 +294,7 @@ TEST(the_log_says_whether_the_event_or_the_api_is_at_fault)
 {
         for (unsigned is_away = 0; is_away < 2; is_away++) {
                 world *w = world_new("http://h/a", "http://h/b");
-                bridge_attempts bad = {.error = "HTTP 500"};
+                bridge_attempts bad = {.history.error = "HTTP 500"};
                 ear e = {.id = is_away ? "circuit breaker open"
                                        : "1 event failed again (HTTP 500) while the API accepts other events",
                          .route = "route=a "};

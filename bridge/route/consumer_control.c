@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/consumer_control.h"
 
+#include "bridge/route/blocking.h"
 #include "bridge/route/isolation.h"
 #include "bridge/route/journal.h"
 #include "bridge/route/self_limits.h"
@@ -220,7 +221,7 @@ void bridge_route_pause(cel_ctx *ctx, bridge_route *route, bool pause)
 
 bool bridge_route_probe(cel_ctx *ctx, bridge_route *route)
 {
-        if (!bridge_isolation_probe(route->isolation, cel_ctx_now(ctx)) &&
+        if (!bridge_blocking_retry(route) && !bridge_isolation_probe(route->isolation, cel_ctx_now(ctx)) &&
             route->breaker.state != BRIDGE_BREAKER_OPEN)
                 return false;
         bridge_breaker_probe(&route->breaker);

@@ -32,7 +32,7 @@ int64_t bridge_ms_until(cel_ctx *ctx, cel_time until);
 /* Begin or end the operator's pause. Requests in flight finish. */
 void bridge_route_pause(cel_ctx *ctx, bridge_route *route, bool pause);
 
-/* Allow the next request now. Returns false if no circuit breaker of the route or of its isolation keys is open. */
+/* Allow the next request now. Returns false if no circuit breaker of the route or of its isolation keys is open, and no ordered event is failing. */
 bool bridge_route_probe(cel_ctx *ctx, bridge_route *route);
 
 /* Add the route to the list of its server's routes, or remove the route. */

@@ -247,7 +247,7 @@ static int await_turn(cel_ctx *ctx, void *arg)
 static void check_delay(world *w, int64_t wait_ms, bool moves, bool is_refused, const char *expected)
 {
         cel_time now = cel_clock_now(w->f.clock);
-        const bridge_attempts attempts = {.last_failed = {is_refused}};
+        const bridge_attempts attempts = {.history.last_failed = {is_refused}};
         turn t = {w,
                   {.attempts = &attempts,
                    .not_before = cel_time_add_ms(now, wait_ms),

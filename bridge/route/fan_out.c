@@ -195,7 +195,7 @@ static int bury_stray(cel_ctx *ctx, bridge_route *route, const bridge_event *eve
 {
         bridge_note_key(route, event, attempts);
         attempts->route = event->route;
-        snprintf(attempts->error, sizeof(attempts->error),
+        snprintf(attempts->history.error, sizeof(attempts->history.error),
                  "the event was for route \"%s\", which no longer consumes this source", event->route);
         return bridge_dead_letter(ctx, route, event->notification->raw, BRIDGE_UNMATCHED, attempts);
 }

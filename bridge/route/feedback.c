@@ -15,7 +15,8 @@
 static void note_open_reason(bridge_route *route, const bridge_attempts *attempts,
                              const bridge_outcome *outcome)
 {
-        const char *why = outcome->verdict.why ? bridge_failure_text(outcome->verdict.why) : attempts->error;
+        const char *why = outcome->verdict.why ? bridge_failure_text(outcome->verdict.why)
+                                               : attempts->history.error;
         const size_t size = sizeof(route->breaker_why);
 
         if (bridge_breaker_is_tripped(&route->breaker) && !outcome->verdict.for_good)
@@ -42,7 +43,7 @@ static void log_poison_messages(cel_ctx *ctx, bridge_route *route, const bridge_
                 ctx, "BRIDGE-ROUTE-FAILING",
                 "route=%s %llu event%s failed again (%s) while the API accepts other events; an event that keeps failing is "
                 "dead-lettered to %s",
-                route->config->name, (unsigned long long)n, n == 1 ? "" : "s", attempts->error,
+                route->config->name, (unsigned long long)n, n == 1 ? "" : "s", attempts->history.error,
                 route->config->dead_letter_queue);
         route->meter.refusals = 0;
 }
@@ -61,7 +62,7 @@ static void log_failure(cel_ctx *ctx, bridge_route *route, const bridge_attempts
                                 bridge_circuit_reporter(route) == route;
         if (route->failure_logged && bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_FAILING))
                 cel_warn(ctx, "BRIDGE-ROUTE-FAILING", "route=%s %s%s%s%s%s", route->config->name,
-                         attempts->error, has_meaning ? ": " : "", has_meaning ? verdict->why : "",
+                         attempts->history.error, has_meaning ? ": " : "", has_meaning ? verdict->why : "",
                          bridge_verdict_is_timeout(verdict)
                                  ? "; if the API queues requests, raise timeout or lower concurrency"
                                  : "",
@@ -125,7 +126,7 @@ static bridge_decision apply_outcome(cel_ctx *ctx, bridge_route *route, const br
         bridge_diagnosis diagnosis = inform_breakers(ctx, route, wait, attempts, outcome);
 
         if (diagnosis.is_failure)
-                attempts->last_failed = wait->sent.at;
+                attempts->history.last_failed = wait->sent.at;
         if (!failed)
                 bridge_attribution_note_delivery(&route->attribution, attempts, now);
         if (route->server && !outcome->shared)
@@ -135,10 +136,10 @@ static bridge_decision apply_outcome(cel_ctx *ctx, bridge_route *route, const br
                                                  outcome->chance);
 
         if (failed) {
-                attempts->needs_new_connection = outcome->status >= 500 ||
-                                                 bridge_verdict_is_timeout(&outcome->verdict);
+                attempts->history.needs_new_connection = outcome->status >= 500 ||
+                                                         bridge_verdict_is_timeout(&outcome->verdict);
                 bridge_journal_failure(route, attempts, bridge_class_names[outcome->verdict.class]);
-                if (diagnosis.is_attributed && attempts->blamed == MAX(diagnosis.tolerated + 1, 2))
+                if (diagnosis.is_attributed && attempts->history.blamed == MAX(diagnosis.tolerated + 1, 2))
                         log_poison_messages(ctx, route, attempts);
                 log_failure(ctx, route, attempts, outcome, decision.step);
         } else {

@@ -463,6 +463,7 @@ void bridge_fleet_close(cel_ctx *ctx, bridge_fleet *fleet)
         assert(fleet->routes_n == 0 && fleet->retired_n == 0);
         if (fleet->oversized)
                 cel_transport_close(ctx, fleet->oversized);
+        bridge_history_store_fini(&fleet->histories);
         cel_memory_limit_free(fleet->commons.memory);
         bridge_generation_unref(fleet->generation);
         bridge_memory_unref(fleet->park_memory);

@@ -72,10 +72,10 @@ static char *excerpt(const cel_http_response *answer)
 
 static int fail_as_answered(cel_request *request, const bridge_route *route, const bridge_attempts *attempts)
 {
-        const bridge_failure_class *class = failure_class(&route->config->from, attempts->status);
+        const bridge_failure_class *class = failure_class(&route->config->from, attempts->history.status);
         cel_auto_free char *text = excerpt(attempts->caller->answer);
 
-        return cel_request_fail(request, class->class_name, class->module, "%s%s%s", attempts->error,
+        return cel_request_fail(request, class->class_name, class->module, "%s%s%s", attempts->history.error,
                                 text && *text ? ": " : "", text ? text : "");
 }
 
@@ -149,7 +149,7 @@ static int call_api(cel_ctx *ctx, bridge_route *route, cel_request *request, con
                 return r < 0 ? r : refuse_method(request);
         r = bridge_prepare(route->config, came, attempts, &reason, &http);
         if (r == CEL_EINVAL)
-                return fail_here(request, attempts->error);
+                return fail_here(request, attempts->history.error);
         if (r >= 0)
                 r = bridge_call(ctx, route, came->notification, http, attempts);
         if (r < 0)

@@ -233,7 +233,7 @@ static bool ages_while_blocked(const bridge_route *route, const bridge_wait *wai
 bool bridge_tenant_is_too_old(const bridge_route *route, const bridge_wait *wait, cel_time now)
 {
         const bridge_attempts *attempts = wait->attempts;
-        int64_t age_ms = attempts->age_ms + bridge_ms_between(wait->not_before, now);
+        int64_t age_ms = attempts->history.age_ms + bridge_ms_between(wait->not_before, now);
 
         return MAX(age_ms, bridge_ms_between(attempts->since, now)) >= route->config->age_ms_max &&
                ages_while_blocked(route, wait, now);
@@ -352,7 +352,7 @@ static void log_blocked(cel_ctx *ctx, bridge_route *route, bridge_tenant *tenant
                 return;
         cel_warn(ctx, "BRIDGE-KEY-BLOCKED",
                  "route=%s key=%s circuit breaker open for this key: %s; %s; other keys continue",
-                 route->config->name, bridge_log_text(tenant->key).text, attempts->error,
+                 route->config->name, bridge_log_text(tenant->key).text, attempts->history.error,
                  bridge_describe_open(route, &tenant->breaker, now).text);
 }
 

@@ -51,8 +51,8 @@ static bridge_diagnosis attempt(cel_ctx *ctx, bridge_route *route, const char *k
         bridge_diagnosis diagnosis = bridge_tenant_record(ctx, route, &wait, &outcome, 0);
 
         bridge_tenant_leave(route, &wait, now);
-        attempts->n++;
-        attempts->last_failed = now;
+        attempts->history.n++;
+        attempts->history.last_failed = now;
         return diagnosis;
 }
 

@@ -25,7 +25,7 @@ void bridge_settled_add(bridge_settled_ring *ring, const bridge_route *route, co
         bridge_settled *event = &ring->all[ring->n++ % BRIDGE_SETTLED_MAX];
         *event = (bridge_settled){.at_ms = bridge_time_of_day_ms(),
                                   .route = (uint32_t)bridge_id_hash(route->config->name),
-                                  .status = (uint16_t)attempts->status,
+                                  .status = (uint16_t)attempts->history.status,
                                   .proof = (uint8_t)attempts->proof};
         for (unsigned i = 0; i < BRIDGE_IDS_MAX; i++)
                 event->ids[i] = attempts->ids[i];
@@ -91,11 +91,12 @@ static void tell_outcome(cel_ctx *ctx, const bridge_route *route, const bridge_a
         if (attempts->proof == BRIDGE_PROOF_PARKED)
                 cel_info(ctx, "BRIDGE-EVENT",
                          "route=%s outcome=%s because=%s status=%d attempts=%u ms=%lld key=%s",
-                         route->config->name, outcome, bridge_delay_name(attempts->delay), attempts->status,
-                         attempts->n, ms, bridge_log_text(attempts->key).text);
+                         route->config->name, outcome, bridge_delay_name(attempts->delay),
+                         attempts->history.status, attempts->history.n, ms,
+                         bridge_log_text(attempts->key).text);
         else
                 cel_info(ctx, "BRIDGE-EVENT", "route=%s outcome=%s status=%d attempts=%u ms=%lld key=%s",
-                         route->config->name, outcome, attempts->status, attempts->n, ms,
+                         route->config->name, outcome, attempts->history.status, attempts->history.n, ms,
                          bridge_log_text(attempts->key).text);
 }
 
@@ -153,11 +154,11 @@ void bridge_journal_failure(const bridge_route *route, const bridge_attempts *at
         if (!journal || !journal->failures)
                 return;
         bridge_failure *failure = &journal->failures[journal->failures_n++ % BRIDGE_FAILURES_MAX];
-        *failure =
-                (bridge_failure){.at_ms = bridge_time_of_day_ms(), .status = attempts->status, .what = what};
+        *failure = (bridge_failure){
+                .at_ms = bridge_time_of_day_ms(), .status = attempts->history.status, .what = what};
         snprintf(failure->route, sizeof(failure->route), "%s", route->config->name);
         snprintf(failure->key, sizeof(failure->key), "%s", attempts->key);
-        snprintf(failure->error, sizeof(failure->error), "%s", attempts->error);
+        snprintf(failure->error, sizeof(failure->error), "%s", attempts->history.error);
 }
 
 /* --- The log ---------------------------------------------------------------------------------- */

@@ -92,7 +92,7 @@ static int pass(cel_ctx *ctx, void *arg)
 static void pass_event(world *w, bridge_proof proof, int result)
 {
         event e = {.world = w,
-                   .attempts = {.proof = proof, .n = 2, .status = 204, .key = "a key"},
+                   .attempts = {.proof = proof, .history.n = 2, .history.status = 204, .key = "a key"},
                    .ms = 40,
                    .result = result};
         cel_task *task = fixture_spawn(&w->f, "event", pass, &e);
@@ -141,8 +141,10 @@ static unsigned count_settled(const world *w, const char *id, int64_t after_ms, 
 TEST(an_event_is_known_for_ten_minutes_unless_a_copy_of_it_is_elsewhere)
 {
         enum { MINUTE_MS = 60 * 1000 };
-        bridge_attempts attempts = {
-                .proof = BRIDGE_PROOF_ANSWER, .status = 204, .key = "key", .ids = {bridge_id_hash("id")}};
+        bridge_attempts attempts = {.proof = BRIDGE_PROOF_ANSWER,
+                                    .history.status = 204,
+                                    .key = "key",
+                                    .ids = {bridge_id_hash("id")}};
         int status = 0;
         world w;
 
@@ -155,7 +157,7 @@ TEST(an_event_is_known_for_ten_minutes_unless_a_copy_of_it_is_elsewhere)
         CHECK_INT(status, 204);
         CHECK_INT(count_settled(&w, "a key", 11 * MINUTE_MS, &status), 0);
         for (int i = 0; i < BRIDGE_SETTLED_MAX; i++) {
-                attempts.status = 200 + i % 2;
+                attempts.history.status = 200 + i % 2;
                 bridge_settled_add(w.journal.settled, &w.route, &attempts);
         }
         CHECK_INT(count_settled(&w, "a key", 0, &status), 0); /* the oldest has made room */

@@ -35,7 +35,7 @@ int bridge_expire(cel_ctx *ctx, bridge_route *route, const cel_message *message,
         char when[BRIDGE_TIME_BYTES];
 
         bridge_format_time(attempts->expires_ms, when);
-        snprintf(attempts->error, sizeof(attempts->error), "the message expired at %s", when);
+        snprintf(attempts->history.error, sizeof(attempts->history.error), "the message expired at %s", when);
         return bridge_give_up(ctx, route, message, BRIDGE_EXPIRED, attempts);
 }
 

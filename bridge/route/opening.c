@@ -155,8 +155,7 @@ bridge_intake bridge_intake_for(const bridge_route *route, unsigned queues_n)
         return (bridge_intake){.prefetch = n, .hands = queues_n * n};
 }
 
-/* The prefetch count of an ordered route at its broker number `i`; 0: the route has no order, or no such RabbitMQ. */
-static unsigned get_ordered_prefetch(const bridge_route *route, size_t i)
+unsigned bridge_ordered_prefetch(const bridge_route *route, size_t i)
 {
         const bridge_source_config *from = &route->config->from;
 
@@ -172,7 +171,7 @@ static unsigned get_ordered_prefetch(const bridge_route *route, size_t i)
 void bridge_warn_of_lower_prefetch(const bridge_route *old, const bridge_route *route)
 {
         for (size_t i = 0; i < BRIDGE_BROKERS_MAX; i++) {
-                unsigned before = get_ordered_prefetch(old, i), now = get_ordered_prefetch(route, i);
+                unsigned before = bridge_ordered_prefetch(old, i), now = bridge_ordered_prefetch(route, i);
 
                 if (now == 0 || now >= before)
                         continue;

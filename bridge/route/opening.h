@@ -41,6 +41,9 @@ typedef struct bridge_intake {
 /* For `queues_n` queues. With an order all that is fetched is in hand. */
 bridge_intake bridge_intake_for(const bridge_route *route, unsigned queues_n);
 
+/* The prefetch count of an ordered route at its broker number `i`; 0: the route has no order, or no such RabbitMQ. */
+unsigned bridge_ordered_prefetch(const bridge_route *route, size_t i);
+
 /* Log a warning if a reload replaces the ordered route `old` with a route that prefetches fewer events. */
 void bridge_warn_of_lower_prefetch(const bridge_route *old, const bridge_route *route);
 

@@ -93,7 +93,8 @@ static int deliver(cel_ctx *ctx, void *arg)
 
         if (e->key != KEYS) /* that one has no key */
                 snprintf(name, sizeof(name), "key-%u", e->key);
-        CHECK_INT(bridge_order_enter(ctx, &w->route, &(bridge_event){.notification = &n}, &place, &attempts),
+        CHECK_INT(bridge_order_enter(ctx, &w->route, &(bridge_event){.notification = &n}, &place, &attempts,
+                                     (char[BRIDGE_ORDER_KEY_SHOWN_BYTES]){0}),
                   0);
         for (; e->failures > 0 && !cel_future_done(w->route.stop); e->failures--) {
                 request(ctx, e, false);
@@ -201,7 +202,7 @@ static int wait_turn(cel_ctx *ctx, void *arg)
         cel_notification n = {.event_type = one->key, .raw = &raw};
         bridge_place place;
         int r = bridge_order_enter(ctx, &one->w->route, &(bridge_event){.notification = &n}, &place,
-                                   &attempts);
+                                   &attempts, (char[BRIDGE_ORDER_KEY_SHOWN_BYTES]){0});
 
         if (r < 0)
                 return r;

@@ -117,13 +117,13 @@ static int make_parked_headers(const bridge_route *route, const cel_message *mes
                 {BRIDGE_NOT_BEFORE, now_ms + wait_ms},
                 {BRIDGE_PARKED_MS, now_ms},
                 {BRIDGE_LEFT_MS, wait_ms > rung_ms ? wait_ms - rung_ms : 0},
-                {BRIDGE_FIRST_MS, attempts->first_ms},
-                {BRIDGE_AGE_MS, attempts->age_ms},
-                {BRIDGE_ATTEMPTS, attempts->n},
-                {BRIDGE_COUNTED, attempts->counted},
-                {BRIDGE_BLAMED, attempts->blamed},
-                {BRIDGE_ATTRIBUTED, attempts->attributed},
-                {BRIDGE_MAYBE, attempts->maybe_delivered},
+                {BRIDGE_FIRST_MS, attempts->history.first_ms},
+                {BRIDGE_AGE_MS, attempts->history.age_ms},
+                {BRIDGE_ATTEMPTS, attempts->history.n},
+                {BRIDGE_COUNTED, attempts->history.counted},
+                {BRIDGE_BLAMED, attempts->history.blamed},
+                {BRIDGE_ATTRIBUTED, attempts->history.attributed},
+                {BRIDGE_MAYBE, bridge_may_be_delivered(message, attempts)},
         };
         int r = bridge_copy_headers(message, true, &headers);
 
@@ -131,8 +131,8 @@ static int make_parked_headers(const bridge_route *route, const cel_message *mes
                 r = cel_headers_set_int(headers, numbers[i].name, numbers[i].value);
         if (r >= 0 && attempts->expires_ms > 0)
                 r = cel_headers_set_int(headers, BRIDGE_EXPIRES_MS, attempts->expires_ms);
-        if (r >= 0 && attempts->last_ms > 0) /* otherwise the message keeps its header */
-                r = cel_headers_set_int(headers, BRIDGE_LAST_MS, attempts->last_ms);
+        if (r >= 0 && attempts->history.last_ms > 0) /* otherwise the message keeps its header */
+                r = cel_headers_set_int(headers, BRIDGE_LAST_MS, attempts->history.last_ms);
         if (r >= 0 && message->has_priority)
                 r = cel_headers_set_int(headers, BRIDGE_PRIORITY, message->priority);
         if (r >= 0)

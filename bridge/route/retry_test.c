@@ -33,8 +33,8 @@ static bridge_decision decide_within(const bridge_route_config *route, bridge_at
                                      bridge_outcome outcome, int64_t took_ms, uint32_t random)
 {
         const bridge_diagnosis blame = {.is_failure = !bridge_verdict_is_route_fault(&outcome.verdict),
-                                        .is_suspect = attempts->blamed > 0,
-                                        .is_attributed = attempts->blamed > 0,
+                                        .is_suspect = attempts->history.blamed > 0,
+                                        .is_attributed = attempts->history.blamed > 0,
                                         .retry_delay_ms = 10000};
 
         return bridge_decide(route, attempts, &outcome, &blame, took_ms, random);
@@ -87,8 +87,8 @@ TEST(each_class_has_its_consequence)
                 CHECK_INT(d.step, cases[i].step);
                 if (d.step == BRIDGE_STEP_GIVE_UP)
                         CHECK_INT(d.reason, cases[i].reason);
-                CHECK_INT(attempts.n, 1);
-                CHECK_INT(attempts.counted, cases[i].counted);
+                CHECK_INT(attempts.history.n, 1);
+                CHECK_INT(attempts.history.counted, cases[i].counted);
                 CHECK_INT(d.wait_ms > 0, cases[i].waits);
         }
 }
@@ -102,7 +102,7 @@ TEST(the_last_attempt_that_counts_gives_up)
         bridge_decision d = decide(&attempts, of_status(500), LONGEST);
         CHECK_INT(d.step, BRIDGE_STEP_GIVE_UP);
         CHECK_INT(d.reason, BRIDGE_MAX_ATTEMPTS);
-        CHECK_INT(attempts.n, config.attempts_max);
+        CHECK_INT(attempts.history.n, config.attempts_max);
 }
 
 TEST(a_refusal_that_may_be_the_routes_fault_is_believed_after_seven_attempts)
@@ -139,7 +139,7 @@ TEST(while_the_api_takes_nothing_no_event_is_given_up_and_waits_stay_short)
                 route.age_ms_max = INT64_MAX / 4;
                 for (unsigned n = 0; n < 100; n++)
                         CHECK(decide_in_outage(&route, &attempts, statuses[i], 60000).wait_ms <= 10000);
-                CHECK_INT(attempts.counted, 1);
+                CHECK_INT(attempts.history.counted, 1);
                 CHECK_INT(decide_in_outage(&route, &attempts, statuses[i], 7200 * 1000).wait_ms, 240000);
         }
 }
@@ -160,7 +160,7 @@ TEST(attempts_that_somebody_has_written_count_unless_they_may_speak_for_an_api_t
 
                 for (unsigned n = 0; n < 3; n++)
                         decide_in_outage(&route, &attempts, cases[i].status, cases[i].away_ms);
-                CHECK_INT(attempts.counted, cases[i].counts ? 3 : 0);
+                CHECK_INT(attempts.history.counted, cases[i].counts ? 3 : 0);
         }
 }
 
@@ -183,7 +183,8 @@ TEST(signs_of_an_outage_stop_order_block_max_unless_two_failures_were_attributed
         } cases[] = {{0, false, true}, {0, true, false}, {1, true, false}, {2, true, true}};
 
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-                bridge_attempts attempts = {.n = 3, .blamed = 3, .attributed = cases[i].attributed};
+                bridge_attempts attempts = {
+                        .history.n = 3, .history.blamed = 3, .history.attributed = cases[i].attributed};
                 const bridge_diagnosis diagnosis = {.is_failure = true,
                                                     .may_be_outage = cases[i].may_be_outage};
                 const bridge_outcome outcome = of_status(500);
@@ -212,7 +213,7 @@ TEST(waits_grow_with_the_requests_made_whether_they_count_or_not)
 
         for (unsigned i = 0; i < 4; i++)
                 CHECK_INT(decide(&attempts, of_status(statuses[i]), LONGEST).wait_ms, waits[i]);
-        CHECK_INT(attempts.counted, 2);
+        CHECK_INT(attempts.history.counted, 2);
 }
 
 TEST(throttling_costs_age_and_not_attempts)
@@ -220,10 +221,10 @@ TEST(throttling_costs_age_and_not_attempts)
         bridge_attempts attempts = {0};
         bridge_outcome outcome = of_status(429);
 
-        while (attempts.age_ms + config.backoff_ms_cap <= config.age_ms_max)
+        while (attempts.history.age_ms + config.backoff_ms_cap <= config.age_ms_max)
                 CHECK_INT(decide(&attempts, outcome, LONGEST).step, BRIDGE_STEP_AGAIN);
-        CHECK(attempts.n > config.attempts_max);
-        CHECK_INT(attempts.counted, 0);
+        CHECK(attempts.history.n > config.attempts_max);
+        CHECK_INT(attempts.history.counted, 0);
         bridge_decision d = decide(&attempts, outcome, LONGEST);
         CHECK_INT(d.step, BRIDGE_STEP_GIVE_UP);
         CHECK_INT(d.reason, BRIDGE_MAX_AGE);
@@ -232,7 +233,7 @@ TEST(throttling_costs_age_and_not_attempts)
 TEST(an_event_ages_by_its_attempts_and_the_waits_after_them)
 {
         for (int64_t late = 0; late < 2; late++) { /* the wait is 1,000 */
-                bridge_attempts attempts = {.age_ms = config.age_ms_max - 1500};
+                bridge_attempts attempts = {.history.age_ms = config.age_ms_max - 1500};
                 bridge_decision d = decide_within(&config, &attempts, of_status(500), 500 + late, LONGEST);
 
                 CHECK_INT(d.step, late ? BRIDGE_STEP_GIVE_UP : BRIDGE_STEP_AGAIN);
@@ -244,11 +245,11 @@ TEST(a_fault_of_the_route_never_ages_an_event)
         static const int statuses[] = {407, 511};
 
         for (unsigned i = 0; i < 2; i++) {
-                bridge_attempts attempts = {.age_ms = config.age_ms_max};
+                bridge_attempts attempts = {.history.age_ms = config.age_ms_max};
 
                 CHECK_INT(decide_within(&config, &attempts, of_status(statuses[i]), 10000, LONGEST).step,
                           BRIDGE_STEP_AGAIN);
-                CHECK_INT(attempts.age_ms, config.age_ms_max);
+                CHECK_INT(attempts.history.age_ms, config.age_ms_max);
         }
 }
 
@@ -261,7 +262,7 @@ TEST(a_fault_of_the_route_makes_no_later_wait_longer)
                 decide_in_outage(&config, &attempts, 511, 1000);
         CHECK_INT(decide(&attempts, of_status(503), LONGEST).wait_ms, 1000);
         CHECK_INT(decide(&attempts, of_status(503), LONGEST).wait_ms, 2000);
-        CHECK_INT(attempts.n, 22);
+        CHECK_INT(attempts.history.n, 22);
 }
 
 TEST(three_free_attempts_in_a_row_are_free_and_the_first_goes_at_once)
@@ -271,14 +272,14 @@ TEST(three_free_attempts_in_a_row_are_free_and_the_first_goes_at_once)
         CHECK_INT(decide(&attempts, of_status(421), LONGEST).wait_ms, 0);
         CHECK_INT(decide(&attempts, of_status(421), LONGEST).wait_ms, 2000);
         CHECK_INT(decide(&attempts, of_status(421), LONGEST).wait_ms, 4000);
-        CHECK_INT(attempts.counted, 0);
+        CHECK_INT(attempts.history.counted, 0);
         decide(&attempts, of_status(421), LONGEST);
-        CHECK_INT(attempts.counted, 1);
+        CHECK_INT(attempts.history.counted, 1);
         decide(&attempts, of_status(421), LONGEST);
-        CHECK_INT(attempts.counted, 2);
+        CHECK_INT(attempts.history.counted, 2);
         decide(&attempts, of_status(503), LONGEST); /* something else: a new row begins */
         CHECK_INT(decide(&attempts, of_status(421), LONGEST).wait_ms, 0);
-        CHECK_INT(attempts.counted, 2);
+        CHECK_INT(attempts.history.counted, 2);
 }
 
 TEST(a_trial_of_how_much_the_api_takes_costs_no_attempt_up_to_three_times_in_a_row)
@@ -288,9 +289,9 @@ TEST(a_trial_of_how_much_the_api_takes_costs_no_attempt_up_to_three_times_in_a_r
 
         for (unsigned i = 0; i < 3; i++)
                 CHECK_INT(decide(&attempts, outcome, LONGEST).step, BRIDGE_STEP_AGAIN);
-        CHECK_INT(attempts.counted, 0);
+        CHECK_INT(attempts.history.counted, 0);
         decide(&attempts, outcome, LONGEST);
-        CHECK_INT(attempts.counted, 1);
+        CHECK_INT(attempts.history.counted, 1);
 }
 
 TEST(free_attempts_end_all_the_same)
@@ -309,7 +310,7 @@ TEST(retry_after_makes_a_wait_longer_and_never_shorter)
 
         CHECK_INT(decide(&attempts, after(500, 5000), SHORTEST).wait_ms, 5000);
         CHECK_INT(decide(&attempts, after(500, 5000), LONGEST).wait_ms, 5000 + 500);
-        attempts.attributed = 3;
+        attempts.history.attributed = 3;
         CHECK_INT(decide(&attempts, after(500, 5000), LONGEST).wait_ms, 16000);
 }
 
@@ -318,7 +319,7 @@ TEST(an_event_that_is_to_blame_does_not_wait_long_for_a_refusal_in_an_outage)
         const bridge_outcome failed = of_status(500);
         const bridge_diagnosis blame = {
                 .is_failure = true, .is_suspect = true, .is_tripped = true, .retry_delay_ms = 10000};
-        bridge_attempts attempts = {.n = 6, .counted = 6, .blamed = 6};
+        bridge_attempts attempts = {.history.n = 6, .history.counted = 6, .history.blamed = 6};
 
         CHECK_INT(bridge_decide(&config, &attempts, &failed, &blame, 0, LONGEST).wait_ms, 10000);
 }
@@ -365,7 +366,7 @@ TEST(on_block_stop_lifts_the_limit_for_responses_that_are_not_http)
 
 TEST(tolerated_failures_do_not_lengthen_the_backoff_afterwards)
 {
-        bridge_attempts attempts = {.n = 25, .blamed = 25};
+        bridge_attempts attempts = {.history.n = 25, .history.blamed = 25};
 
         CHECK_INT(decide(&attempts, of_status(503), LONGEST).wait_ms, 2000);
 }

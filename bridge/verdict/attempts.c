@@ -14,7 +14,8 @@ static const char *const reason_name[] = {[BRIDGE_MAX_ATTEMPTS] = "max_attempts"
                                           [BRIDGE_TOO_LARGE] = "too_large",
                                           [BRIDGE_UNMATCHED] = "unmatched",
                                           [BRIDGE_ORDER_BLOCKED] = "order_blocked",
-                                          [BRIDGE_EXPIRED] = "expired"};
+                                          [BRIDGE_EXPIRED] = "expired",
+                                          [BRIDGE_SKIPPED] = "skipped"};
 
 const char *bridge_reason_name(unsigned reason)
 {

@@ -75,6 +75,17 @@
   series:
     oldest_unsettled_seconds{route="r"}: 0x15 0+60x15
     settled_total{route="r",outcome="ok"}: 0+100x30
+- name: an event stays blocking through consumer timeouts, and through a failover to a bridge that has just received it
+  firing: [CeladonEventBlocked]
+  series:
+    oldest_unsettled_seconds{route="r"}: 100x30
+    blocked_seconds{route="r"}: 0x5 60+60x20 0 60+60x3
+    settled_total{route="r",outcome="ok"}: 0+100x30
+- name: a poison message blocks its key for five minutes
+  firing: []
+  series:
+    blocked_seconds{route="r"}: 0x25 60+60x4
+    settled_total{route="r",outcome="ok"}: 0+100x30
 - name: the retries of a quiet route fail
   firing: [CeladonRouteFailing]
   series:

@@ -104,10 +104,34 @@ def test_no_response_dead_letters_an_event(bus, start_bridge):
     assert responses == []
 
 
-def test_an_operator_gets_past_a_blocking_event(bus, start_bridge):
-    skip = BLOCKS[2]
+def test_one_account_waits_until_an_operator_skips_its_webhook(bus, api, start_bridge, tmp_path):
+    def booked():
+        return [number_of(request) for request in api.answered.items() if request.status == 200]
+
+    api.respond = lambda request: 400 if number_of(request) == 4711 else 200
+    config = with_webhooks(bus, api, tmp_path)
+    config['routes'][0]['order_block_max'] = '1ms'
+    bridge = start_bridge(yaml.safe_dump(config), services=False).ready()
+    assert [send_webhook(config, 'blocked', number) for number in (4710, 4711, 4712)] == [202] * 3
+    poll(lambda: sum(number_of(request) == 4711 for request in api.answered.items()) > 20, 'more attempts than any limit allows')
+    assert [send_webhook(config, 'other', number) for number in (1, 2)] == [202] * 2
+    poll(lambda: booked() == [4710, 1, 2], "the other account's payments")
+
+    assert run_program('bridge', 'skip', bridge.config_path, 'pay-4711').returncode == 0
+    poll(lambda: booked() == [4710, 1, 2, 4712], 'the payment behind the skipped payment')
+    api.respond = lambda request: 200
+    record = run_program('bridge', 'replay', bridge.config_path, '--list').stdout
+    assert 'reason=skipped' in record and 'key=pay-4711' in record
+    poll(lambda: booked() == [4710, 1, 2, 4712, 4711], 'the replayed payment')
+    poll(lambda: bus.queue(DEAD)[:2] == (0, 0), 'an empty dead-letter queue')
+
+
+def test_the_recipe_of_version_0_4_still_stops_at_a_blocking_event(bus, start_bridge):
+    statuses = '{3xx: retry, 4xx: retry, 5xx: retry, 401: auth, 429: throttle, 502: throttle, 503: throttle, 504: throttle}'
+    skip = 'match: ["message_id ne pay-4711"]\non_unmatched: dead_letter'
     with FaultServer(answering(lambda number: 400 if number == 4711 else 200)) as server:
         config = recipe(bus, server).replace('order_block_max: 1m', 'order_block_max: 1ms')
+        config = config.replace('profile: never-reject', f'status: {statuses}').replace('on_block: wait', 'on_block: stop')
         bridge = start_bridge(config, services=False).ready()
         pay(bus, 'blocked', 4710, 4711, 4712, 4713)
         bridge.wait_log('BRIDGE-ORDER-STOP')
@@ -194,7 +218,7 @@ def short_consumer_timeout(broker):
 @pytest.mark.brokers
 @pytest.mark.parametrize('status', [400, 503])
 def test_an_outage_outlasts_many_consumer_timeouts(restartable_broker, bus, start_bridge, status):
-    """More redeliveries than the default delivery limit of 20. Each redelivery restarts the event's attempts.
+    """More redeliveries than the default delivery limit of 20.
 
     Payments keep arriving, because RabbitMQ 4.3 can lose the timer for consumer_timeout until the queue's next operation.
     """
@@ -205,7 +229,7 @@ def test_an_outage_outlasts_many_consumer_timeouts(restartable_broker, bus, star
         if len(requests) >= 10 * len(numbers):
             numbers.append(len(numbers))
             pay(bus, 'one', numbers[-1])
-        return sum(request.headers['x-celadon-attempt'] == '1' for request in requests) > times
+        return len(bridge.lines('TRANSPORT-CHANNEL-CLOSED') + bridge.lines('TRANSPORT-CONSUMER-CANCELLED')) >= times
 
     with FaultServer(answering(lambda number: status if down else 200)) as server, short_consumer_timeout(restartable_broker):
         bridge = start_bridge(recipe(bus, server), services=False).ready()

@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * celadon bridge skip: dead-letter the event that blocks an ordered route. */
+#include "cli/dead_letter_flags.h"
+
+#include "bridge/text/json.h"
+#include "bridge/text/text.h"
+
+#include <celadon/celadon.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { RESPONSE_MARGIN_MS = 20 * 1000 }; /* beyond the route's timeout */
+
+typedef struct job {
+        const char *path, *id, *route;
+        bridge_config *config; /* owned */
+} job;
+
+static const char *member(const json_t *object, const char *name)
+{
+        const char *value = json_string_value(json_object_get(object, name));
+
+        return value ? value : "";
+}
+
+static bool lists_event(const json_t *route, const char *id)
+{
+        const json_t *blocking = json_object_get(route, "blocking");
+
+        for (size_t i = 0; i < json_array_size(blocking); i++)
+                if (strcmp(member(json_array_get(blocking, i), "id"), id) == 0)
+                        return true;
+        return false;
+}
+
+/* Choose the route that lists the event as blocking. The lists have a maximum length, so the only ordered route is chosen in any case. Returns NULL
+ * after an error message. */
+static const char *choose_route(const job *j, const json_t *routes)
+{
+        const char *listing = NULL, *ordered = NULL;
+        size_t listing_n = 0, ordered_n = 0;
+
+        for (size_t i = 0; i < json_array_size(routes); i++) {
+                const json_t *route = json_array_get(routes, i);
+
+                if (!json_object_get(route, "blocking"))
+                        continue;
+                ordered = member(route, "name");
+                ordered_n++;
+                if (lists_event(route, j->id)) {
+                        listing = ordered;
+                        listing_n++;
+                }
+        }
+        if (listing_n == 1 || ordered_n == 1)
+                return listing ? listing : ordered;
+        cli_say(&cli_bridge_skip, "%s",
+                listing_n > 1
+                        ? "events with this id block several routes: choose a route with --route"
+                        : "no route of this bridge lists a blocking event with this id; another bridge may hold the event");
+        return NULL;
+}
+
+static int skip_in_route(cel_ctx *ctx, const job *j, const char *name)
+{
+        const bridge_route_config *route = bridge_find_route(j->config, name);
+        bridge_text path = {.bytes_max = SIZE_MAX / 2}, body = {.bytes_max = SIZE_MAX / 2};
+        json_t *response = NULL;
+
+        bridge_text_puts(&path, "/routes/");
+        bridge_text_put_percent(&path, name, strlen(name), "");
+        bridge_text_puts(&path, "/skip");
+        bridge_text_puts(&body, "{\"id\": ");
+        bridge_text_put_json(&body, j->id, strlen(j->id));
+        bridge_text_puts(&body, "}");
+        int r = path.error < 0 || body.error < 0
+                        ? CEL_ENOMEM
+                        : cli_admin_post(ctx, j->config->admin.listen, path.bytes, body.bytes,
+                                         (route ? route->to.timeout_ms : 0) + RESPONSE_MARGIN_MS, &response);
+
+        bridge_text_fini(&path);
+        bridge_text_fini(&body);
+        if (r < 0) {
+                cli_say_error(ctx, &cli_bridge_skip, r);
+                return r == CEL_EINVAL ? CLI_REMOTE : cli_status_of(r);
+        }
+        cli_print_foreign(stdout, "%s: %s", name, member(response, "message"));
+        putchar('\n');
+        json_decref(response);
+        return EXIT_SUCCESS;
+}
+
+static int skip_event(cel_ctx *ctx, void *arg)
+{
+        const job *j = arg;
+        json_t *routes = NULL;
+
+        if (j->route)
+                return skip_in_route(ctx, j, j->route);
+        int r = cli_admin_ask(ctx, j->config->admin.listen, "/routes", &routes);
+
+        if (r < 0) {
+                cli_say_error(ctx, &cli_bridge_skip, r);
+                return cli_status_of(r);
+        }
+        const char *route = choose_route(j, routes);
+        int status = route ? skip_in_route(ctx, j, route) : CLI_REMOTE;
+
+        json_decref(routes);
+        return status;
+}
+
+static const cli_value arguments[] = {
+        {CLI_ARGUMENT_CONFIG(job, path), .required = true},
+        {"ID", .help = "the blocking event's Idempotency-Key, as the status page, top and doctor show it",
+         CLI_TEXT(job, id), .required = true},
+        {0},
+};
+
+static const cli_value flags[] = {{CLI_FLAG_ROUTE(job, route, "the route that the event blocks")}, {0}};
+
+static int skip(const cli_verb *verb, int argc, char **argv)
+{
+        job j = {0};
+        int status = cli_read_arguments(verb, argc, argv, &j);
+
+        if (status >= 0)
+                return status;
+        if (bridge_config_load(j.path, cli_print_config_error, NULL, &j.config) < 0)
+                return CLI_CONFIG;
+        if (j.config->admin.listen) {
+                status = cli_main(CLI_STACK_LARGE, skip_event, &j);
+        } else {
+                cli_say(verb,
+                        "%s does not enable the admin API: add admin: {listen: \"127.0.0.1:9180\"}, and restart the bridge",
+                        j.path);
+                status = CLI_CONFIG;
+        }
+        bridge_config_free(j.config);
+        return status;
+}
+
+const cli_verb cli_bridge_skip = {
+        .name = "bridge skip",
+        .summary = "dead-letter the event that blocks an ordered route",
+        .about =
+                "Make the running bridge dead-letter one blocking event with the reason skipped, so that later events with its order key are delivered. The event is never discarded. A request in flight finishes first; if that request succeeds, the event is delivered and not dead-lettered.",
+        .arguments = arguments,
+        .flags = flags,
+        .ends = {.success = "the event was dead-lettered or delivered",
+                 .remote = "the event was not skipped",
+                 .timeout = CLI_USUAL,
+                 .transport = CLI_USUAL,
+                 .config = CLI_USUAL},
+        .examples =
+                (const cli_example[]){
+                        {"skip pay-4711; if that fails, show the state of the routes",
+                         "celadon bridge skip bridge.yaml pay-4711 || celadon top bridge.yaml --once"},
+                        {0}},
+        .run = skip,
+};
