@@ -30,6 +30,7 @@ async def book(event: celadon.aio.Event) -> None:
         try:
             print('booked', event.payload['order'], flush=True)  # write to your database here
         except Exception:
+            LOG.exception('event %s failed, and will be requeued', event.message_id)
             await asyncio.sleep(PAUSE_S)  # before the event is requeued
             raise
 
