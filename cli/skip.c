@@ -15,6 +15,7 @@ enum { RESPONSE_MARGIN_MS = 20 * 1000 }; /* beyond the route's timeout */
 typedef struct job {
         const char *path, *id, *route;
         bridge_config *config; /* owned */
+        bool json;
 } job;
 
 static const char *member(const json_t *object, const char *name)
@@ -85,7 +86,13 @@ static int skip_in_route(cel_ctx *ctx, const job *j, const char *name)
                 cli_say_error(ctx, &cli_bridge_skip, r);
                 return r == CEL_EINVAL ? CLI_REMOTE : cli_status_of(r);
         }
-        cli_print_foreign(stdout, "%s: %s", name, member(response, "message"));
+        json_object_set_new(response, "route", bridge_json_text(name));
+        cel_auto_free char *line = j->json ? bridge_json_write(response, JSON_SORT_KEYS) : NULL;
+
+        if (line)
+                fputs(line, stdout);
+        else
+                cli_print_foreign(stdout, "%s: %s", name, member(response, "message"));
         putchar('\n');
         json_decref(response);
         return EXIT_SUCCESS;
@@ -118,7 +125,8 @@ static const cli_value arguments[] = {
         {0},
 };
 
-static const cli_value flags[] = {{CLI_FLAG_ROUTE(job, route, "the route that the event blocks")}, {0}};
+static const cli_value flags[] = {
+        {CLI_FLAG_ROUTE(job, route, "the route that the event blocks")}, {CLI_FLAG_JSON(job, json)}, {0}};
 
 static int skip(const cli_verb *verb, int argc, char **argv)
 {

@@ -266,7 +266,8 @@ TEST(routes_are_chosen_by_name_state_and_number)
         check_chosen(&w, (bridge_routes_query){.limit = "-1"}, 400, NULL, NULL);
         CHECK_STR(w.answer.body.bytes, "limit must be a number, such as 100\n");
         check_chosen(&w, (bridge_routes_query){.state = "shut"}, 400, NULL, NULL);
-        CHECK_STR(w.answer.body.bytes, "state must be one of runs, waits, half-open, open, paused\n");
+        CHECK_STR(w.answer.body.bytes,
+                  "state must be one of runs, waits, half-open, blocked, open, paused\n");
         check_chosen(&w, (bridge_routes_query){.sort = "name"}, 400, NULL, NULL);
         CHECK(says(&w, "sort must be one of received, delivered, "));
         world_fini(&w);

@@ -39,12 +39,14 @@ static void log_poison_messages(cel_ctx *ctx, bridge_route *route, const bridge_
         if (!bridge_log_is_due(&route->meter.refusals_told, cel_ctx_now(ctx)) ||
             !bridge_may_log(route->journal, BRIDGE_LOG_ROUTE_FAILING))
                 return;
+        bool has_limit = route->config->flow.on_block == BRIDGE_BLOCK_DEAD_LETTER;
+
         cel_warn(
                 ctx, "BRIDGE-ROUTE-FAILING",
-                "route=%s %llu event%s failed again (%s) while the API accepts other events; an event that keeps failing is "
-                "dead-lettered to %s",
+                "route=%s %llu event%s failed again (%s) while the API accepts other events; an event that keeps failing is %s%s",
                 route->config->name, (unsigned long long)n, n == 1 ? "" : "s", attempts->history.error,
-                route->config->dead_letter_queue);
+                has_limit ? "dead-lettered to " : "retried without a limit",
+                has_limit ? route->config->dead_letter_queue : "");
         route->meter.refusals = 0;
 }
 

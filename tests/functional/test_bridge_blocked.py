@@ -99,7 +99,8 @@ def test_a_blocking_event_is_reported_and_skipped(bus, api, start_bridge, tmp_pa
     assert admin.post('/routes/ledger/skip', b'pay-2').status == 400
     refused = run_program('bridge', 'skip', bridge.config_path, 'pay-2')
     assert refused.returncode == 1 and 'another bridge' in refused.stderr
-    assert run_program('bridge', 'skip', bridge.config_path, "pay '1'").returncode == 0
+    skipped = run_program('bridge', 'skip', bridge.config_path, "pay '1'", '--json')
+    assert skipped.returncode == 0 and json.loads(skipped.stdout)['outcome'] == 'dead_letter'
 
     poll(lambda: sorted(accepted(api)) == ['pay-2', 'pay-3'], 'the other payments')
     assert admin.route('ledger')['blocking'] == []
