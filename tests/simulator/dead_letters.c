@@ -119,8 +119,12 @@ static bool has_grown_old(unsigned n, unsigned route)
         int64_t age_ms = 0, backoff_ms = BACKOFF_MS_BASE;
 
         if (sim.plan.has_tenants || sim.plan.has_batches || sim.had_freeze || sim.was_short_of_memory ||
-            count_refused_connections(n) > 0)
-                return has_failed_for(n, route, world_now_ms(), limit_s);
+            count_refused_connections(n) > 0) {
+                if (has_failed_for(n, route, world_now_ms(), limit_s))
+                        return true;
+                if (!sim.had_clock_jump) /* a jump can cut a backoff short, which still counts in full */
+                        return false;
+        }
         for (const attempt *a = NULL; (a = attempts_next(a, route));) {
                 if (a->event != n)
                         continue;
@@ -164,13 +168,15 @@ static bool is_allowed(const instance *from, unsigned n, unsigned route, const c
         if (strcmp(reason, "http_status") == 0 || strcmp(reason, "redirect") == 0 ||
             strcmp(reason, "verdict") == 0)
                 return was_rejected(n, route) || has_used_its_attempts(n, route);
+        if (sim.plan.on_block != ON_BLOCK_DEAD_LETTER)
+                return false;
         if (strcmp(reason, "max_attempts") == 0)
                 return has_used_its_attempts(n, route);
         if (strcmp(reason, "max_age") == 0)
                 return has_grown_old(n, route);
         return strcmp(reason, "order_blocked") == 0 && sim.plan.is_ordered &&
                (has_blocked_too_long(n, world_now_ms()) || has_failing_key(from, n) ||
-                e->delivery_count_max >= DELIVERY_COUNT_OF_DEAD_LETTER);
+                (plan_has_delivery_limit() && e->delivery_count_max >= DELIVERY_COUNT_OF_DEAD_LETTER));
 }
 
 void dead_letters_check(const instance *from, unsigned n, const cel_message *letter)
@@ -182,7 +188,10 @@ void dead_letters_check(const instance *from, unsigned n, const cel_message *let
             strcmp(strrchr(letter->routing_key, '.') + 1, route) != 0)
                 fail("the dead letter of " MARK " lacks its reason, or does not name the route of its queue",
                      n);
-        if (!plan_has_calls() && !is_allowed(from, n, plan_find_route(route), reason))
+        truth_check_dead_letter(n, plan_find_route(route), letter);
+        if (strcmp(reason, "skipped") == 0
+                    ? !progress_was_skipped(letter)
+                    : !plan_has_calls() && !is_allowed(from, n, plan_find_route(route), reason))
                 fail("event " MARK
                      " is a dead letter of route %s with the reason %s, which its requests do not justify",
                      n, route, reason);

@@ -223,6 +223,17 @@ static void time_out_consumers(cel_ctx *ctx, fault *f)
         broker_time_out_consumers(&f->host->broker, f->name);
 }
 
+int faults_time_out_consumers(cel_ctx *ctx, void *unused)
+{
+        (void)unused;
+        while (cel_sleep_ms(ctx, sim.plan.consumer_timeout_s * INT64_C(1000)) >= 0) {
+                sim.had_severe_fault = true;
+                for (host *h = sim.hosts; h < sim.hosts + sim.plan.hosts_n; h++)
+                        broker_time_out_consumers(&h->broker, SOURCE_QUEUE);
+        }
+        return 0;
+}
+
 /* --- Bridges ---------------------------------------------------------------------------------- */
 
 static void kill_bridge(cel_ctx *ctx, fault *f)
@@ -289,6 +300,11 @@ static void pause_route(cel_ctx *ctx, fault *f)
 static void run_command(cel_ctx *ctx, fault *f)
 {
         operator_act(ctx, &f->dice, f->ms);
+}
+
+static void skip_event(cel_ctx *ctx, fault *f)
+{
+        progress_skip_any(ctx, f->bridge, &f->dice);
 }
 
 /* --- The API ---------------------------------------------------------------------------------- */
@@ -374,9 +390,11 @@ static const struct kind kinds[] = {
         {"a connection will end under the next message", AT_ALL, true, doom_publisher},
         {"a delay queue will get events whose queue is deleted", AT_ALL, false, announce_orphans},
         {"the API is unwell for one tenant", AT_ALL, true, upset_tenant},
+        {"an operator skips a blocking event", AT_BRIDGE, false, skip_event},
 };
 
-enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) };
+/* Only choose_kind() knows the last kind, which needs an ordered route. */
+enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) - 1 };
 
 static bool choose_cable(fault *f)
 {
@@ -483,6 +501,8 @@ static const struct kind *choose_kind(fault *f)
 
         if (p->has_busy_operator && draw_below(&f->dice, 3) == 0)
                 return find_kind(run_command);
+        if (p->is_ordered && draw_below(&f->dice, 6) == 0)
+                return find_kind(skip_event);
         if (p->is_choppy && toss(f))
                 return find_kind(doom_publisher);
         if (is_allowed == is_planned) {

@@ -62,6 +62,8 @@ static const char *const shapes[] = {
         ", cloudevents: {mode: structured, type: order, subject: \"{json:/payload/key}\"}",
 };
 
+static const char *const on_block_names[] = {"dead_letter", "stop", "wait"};
+
 const char *const route_names[ROUTES_MAX] = {"pay", "payout"};
 
 unsigned plan_find_route(const char *name)
@@ -105,6 +107,18 @@ static void draw_event(uint64_t *dice, event *e)
                                    : 0;
 }
 
+static void make_poison(uint64_t *dice)
+{
+        const plan *p = &sim.plan;
+        event *e = &sim.events[1 + draw_below(dice, p->events_n)];
+
+        if (e->is_bad)
+                return;
+        e->is_poison = true;
+        e->status = (int)(p->is_ordered || p->has_batches ? 500
+                                                          : ONE_OF(dice, 301, 302, 303, 401, 404, 500, 500));
+}
+
 /* Give the events that the API fails other statuses than the usual ones, and make a few events poison messages. */
 static void draw_statuses(uint64_t *dice)
 {
@@ -115,19 +129,10 @@ static void draw_statuses(uint64_t *dice)
                         e->status = (int)ONE_OF(dice, 300, 400, 413, 422);
                 else if (e->refusals_left > 0)
                         e->status = (int)ONE_OF(dice, 301, 307, 401, 403, 404, 408, 409, 500, 503);
-        /* An ordered route can be full of blocked events, and then sees no success by which to recognize a poison message. */
-        if (plan_has_calls() || (p->is_ordered && p->max_attempts == 0))
+        if (plan_has_calls() || p->is_ordered) /* see draw_blocking() */
                 return;
-        for (unsigned i = draw_below(dice, POISON_MAX + 1); i > 0; i--) {
-                event *e = &sim.events[1 + draw_below(dice, p->events_n)];
-
-                if (e->is_bad)
-                        continue;
-                e->is_poison = true;
-                e->status = (int)(p->is_ordered || p->has_batches
-                                          ? 500
-                                          : ONE_OF(dice, 301, 302, 303, 401, 404, 500, 500));
-        }
+        for (unsigned i = draw_below(dice, POISON_MAX + 1); i > 0; i--)
+                make_poison(dice);
 }
 
 /* A bridge has to tell such events apart by their whole bodies: when one is returned while another one waits for its confirm, and when one
@@ -264,6 +269,19 @@ static void draw_faults(uint64_t *dice, plan *p)
                 p->faults_n = 1;
 }
 
+/* How an ordered route treats a blocking event, and whether the broker keeps taking that event away. */
+static void draw_blocking(uint64_t dice, plan *p)
+{
+        if (!p->is_ordered)
+                return;
+        p->on_block = ONE_OF(&dice, ON_BLOCK_DEAD_LETTER, ON_BLOCK_DEAD_LETTER, ON_BLOCK_STOP, ON_BLOCK_WAIT);
+        if (p->on_block != ON_BLOCK_DEAD_LETTER) /* these policies retry without a limit */
+                p->max_attempts = p->max_age_s = 0;
+        p->consumer_timeout_s = p->is_gentle || p->is_choppy ? 0 : ONE_OF(&dice, 0, 90, 150);
+        for (unsigned i = draw_below(&dice, POISON_MAX + 1); i > 0; i--)
+                make_poison(&dice);
+}
+
 static void tell_plan(const plan *p)
 {
         tell("plan",
@@ -273,6 +291,9 @@ static void tell_plan(const plan *p)
              p->concurrency, p->heartbeat_s, p->hold_s);
         tell("plan", "max_attempts: %u, max_age: %u s, order_block_max: %u s (0: the default)",
              p->max_attempts, p->max_age_s, p->order_block_max_s);
+        if (p->is_ordered)
+                tell("plan", "on_block: %s, consumer timeout: %u s (0: none)", on_block_names[p->on_block],
+                     p->consumer_timeout_s);
         tell("plan", "network delay: up to %lld ms, confirm delay: up to %lld ms%s%s%s%s%s%s",
              (long long)p->network_ms_max, (long long)p->confirm_ms_max,
              p->has_ids ? ", events with ids" : "", p->has_split ? ", split" : "",
@@ -292,6 +313,7 @@ void plan_draw(uint64_t seed)
         draw_events(&seed, p);
         draw_faults(&seed, p);
         draw_split_and_results(&seed, p);
+        draw_blocking(seed, p);
         sim.dice = seed ^ UINT64_C(0x5555555555555555);
         sim.fault_dice = ~seed;
         tell_plan(p);
@@ -303,6 +325,10 @@ static void write_optional_keys(FILE *file, const plan *p)
                 fputs("    match: [json:/payload/key lt 100, json:/payload/event exists]\n", file);
         if (p->is_ordered)
                 fputs("    order: key\n    order_key: \"{json:/payload/key}\"\n", file);
+        if (p->is_ordered)
+                fprintf(file, "    on_block: %s\n", on_block_names[p->on_block]);
+        if (!plan_has_delivery_limit())
+                fputs("    delivery_limit: none\n", file);
         if (p->has_tenants)
                 fputs("    isolation_key: \"{json:/payload/key}\"\n", file);
         if (p->has_unmatched)

@@ -95,6 +95,11 @@ static void check_published(const cable *c, unsigned n, const cel_message *messa
         e->may_have_duplicate |=
                 !sim.plan.is_gentle &&
                 (sim.plan.routes_n > 1 || (is_moved ? ledger_count_copies(n) > 1 : e->was_republished));
+        /* A bridge repeats a move whose confirm it has lost with the connection. */
+        e->may_have_duplicate |= is_moved && e->mover == c->owner && e->moved_on != c->number &&
+                                 !sim.plan.is_gentle;
+        e->mover = is_moved ? c->owner : NULL;
+        e->moved_on = c->number;
         e->was_republished = true;
         if (c->host != &sim.hosts[e->host])
                 fail("event " MARK " is published to another broker than the one that it came from", n);
@@ -106,6 +111,7 @@ static void check_published(const cable *c, unsigned n, const cel_message *messa
                 dead_letters_check(c->owner, n, message);
         else if (!c->owner->command)
                 retries_check_parked(n, message);
+        e->was_parked |= is_moved && !is_dead_letter;
 }
 
 static broker_fate decide_fate(void *peer, const cel_message *message)
@@ -189,6 +195,7 @@ static void note_delivery(void *peer, const cel_message *message)
         }
         cel_headers_get_int(message->headers, "x-delivery-count", &count);
         e->delivery_count_max = MAX(e->delivery_count_max, count);
+        e->last_given_ms = world_now_ms();
         e->given_on[c->owner->place] = c->number;
         e->is_taken_back[c->owner->place] = false;
         e->was_redelivered |= message->redelivered;
@@ -211,9 +218,13 @@ static void note_settlement(void *peer, int64_t message, cel_settlement how)
         }
         unsigned n = ledger_find_event(host_of(peer), message);
 
-        if (n > 0)
-                tell(host_of(peer)->name, "%s %s " MARK, owner_of(peer)->party.name,
-                     how == CEL_SETTLE_REQUEUE ? "requeues" : "rejects", n);
+        if (n == 0)
+                return;
+        tell(host_of(peer)->name, "%s %s " MARK, owner_of(peer)->party.name,
+             how == CEL_SETTLE_REQUEUE ? "requeues" : "rejects", n);
+        /* A stopping bridge waits one second for a returning event's confirm. That second may not suffice to connect on a slow network. */
+        sim.events[n].may_have_duplicate |= owner_of(peer)->is_stopping && sim.plan.network_ms_max >= 200 &&
+                                            sim.events[n].mover == owner_of(peer);
 }
 
 /* --- Connections ------------------------------------------------------------------------------ */
@@ -225,6 +236,9 @@ static void note_silence(void *peer)
 
         tell(host_of(peer)->name, "has not heard %s for two heartbeats, and ends the connection",
              c->owner->party.name);
+        /* A bridge that reads old bytes between two freezes takes them for a sign of life, and cannot know that the cable is silent. */
+        if (c->is_silent)
+                return;
         for (unsigned n = 1; n <= sim.plan.events_n; n++)
                 sim.events[n].is_taken_back[place] |= sim.events[n].given_on[place] == c->number &&
                                                       c->owner->party.frozen_until_ms > 0;

@@ -48,6 +48,7 @@ static int read_headers(cel_ctx *ctx, cel_stream *stream, request *rq, size_t *r
                         rq->route = route_in(rest);
                 if ((rest = after(line, "Content-Length: ")))
                         *ret_body_bytes = strtoul(rest, NULL, 10);
+                rq->is_redelivered |= after(line, "X-Celadon-Redelivered: 1") != NULL;
                 rq->is_maybe_delivered |= after(line, "X-Celadon-Maybe-Delivered: 1") != NULL;
                 if ((rest = after(line, "Idempotency-Key: ")))
                         snprintf(rq->key, sizeof(rq->key), "%s", rest);
@@ -239,6 +240,7 @@ static int handle_request(cel_ctx *ctx, cel_stream *stream, const request *rq)
 
         requests_check(rq);
         retries_check(rq);
+        truth_check_request(rq);
         decide(rq, &rs);
         bool hangs = state_for(rq) == API_HANGING;
 

@@ -44,6 +44,7 @@ static retry_state sum_up(unsigned n, unsigned route)
                     (dead_letters_is_final(a->status) && a->is_shared)) /* the batch is halved */
                         continue;
                 s.attempts++;
+                s.is_maybe_delivered |= a->status == 502;
                 s.is_rejected |= dead_letters_is_final(a->status);
                 if (a->status == 500 && sim.plan.max_attempts > 0) {
                         s.age_ms += a->ended_ms - a->began_ms + backoff_ms_min((unsigned)++s.counted);
@@ -59,7 +60,9 @@ static void check_retry(const request *rq, unsigned n)
         const retry_state s = sum_up(n, rq->route);
 
         if (s.is_maybe_delivered && !rq->is_maybe_delivered)
-                fail("event " MARK " lacks X-Celadon-Maybe-Delivered after a request without a response", n);
+                fail("event " MARK
+                     " lacks X-Celadon-Maybe-Delivered after a request without a conclusive response",
+                     n);
         if (s.is_rejected)
                 fail("event " MARK " is sent again, although the API has rejected it", n);
         if (p->max_attempts > 0 && s.counted >= p->max_attempts)

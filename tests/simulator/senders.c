@@ -76,10 +76,10 @@ void senders_declare(host *h, bool is_otherwise)
         cel_queue_state state;
 
         cel_assert(cel_headers_new(&arguments) >= 0);
-        if (p->is_quorum) {
+        if (p->is_quorum)
                 cel_headers_set_str(arguments, "x-queue-type", "quorum");
+        if (p->is_quorum && plan_has_delivery_limit())
                 cel_headers_set_int(arguments, "x-delivery-limit", DELIVERIES_MAX);
-        }
         if (p->is_ordered && !p->is_alone)
                 cel_headers_set_bool(arguments, "x-single-active-consumer", true);
         if (is_otherwise)
@@ -147,11 +147,11 @@ int senders_post(cel_ctx *ctx, const char *socket, const char *path, const char 
         CEL_WITHIN_MS(ctx, PATIENCE_MS);
         size_t n = (size_t)snprintf(
                 ret_response, RESPONSE_BYTES_MAX,
-                "POST %s HTTP/1.1\r\nHost: localhost\r\n%sConnection: close\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
-                path, fields, strlen(body));
+                "%s %s HTTP/1.1\r\nHost: localhost\r\n%sConnection: close\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n",
+                body ? "POST" : "GET", path, fields, body ? strlen(body) : 0);
         int r = cel_unix_connect(ctx, socket, &stream);
 
-        if (r >= 0 && cel_stream_write_all(ctx, stream, ret_response, n) >= 0)
+        if (r >= 0 && cel_stream_write_all(ctx, stream, ret_response, n) >= 0 && body)
                 cel_stream_write_all(ctx, stream, body, strlen(body));
         for (n = 0;
              r >= 0 && (r = cel_stream_read(ctx, stream, ret_response + n, RESPONSE_BYTES_MAX - 1 - n)) > 0;)

@@ -13,9 +13,6 @@
 enum {
         CALM_MS_MAX = 60 * 1000, /* between two faults */
         AHEAD_MS_MAX = 3000,     /* events come so long before a fault, so that it finds them under way */
-        RECOVERY_MS =
-                20 * 60 *
-                1000, /* for the next event to come to its end; a channel that was refused is asked for again after 10 minutes */
         SECOND_FAULT_MS_MAX = 15 * 1000,
         LOOK_MS = 1000,
         TRICKLE_MS = 5000, /* between two good events that are added */
@@ -106,14 +103,11 @@ static void add_good_event(const event *poison)
 
 static void await_all_events(cel_ctx *ctx)
 {
-        int64_t since_ms = world_now_ms(), added_ms = since_ms;
+        int64_t added_ms = world_now_ms();
 
-        for (unsigned n, before = 0; (n = ledger_find_unfinished()); before = n) {
-                if (n != before)
-                        since_ms = world_now_ms();
-                if (world_now_ms() - since_ms > RECOVERY_MS)
-                        fail("event " MARK " is stranded in %s, after %d minutes without a fault", n,
-                             ledger_find_queue(n), RECOVERY_MS / 60000);
+        progress_check(ctx, 0);
+        for (unsigned n; (n = ledger_find_unfinished());) {
+                progress_check(ctx, n);
                 if (sim.events[n].is_poison && world_now_ms() - added_ms >= TRICKLE_MS) {
                         added_ms = world_now_ms();
                         add_good_event(&sim.events[n]);
@@ -158,6 +152,8 @@ static int run_outside(cel_ctx *ctx, void *unused)
                 spawn_outside(ctx, "keeper", bridges_keep, &sim.bridges[i]);
         for (unsigned i = 0; i < sim.plan.clients_n; i++)
                 spawn_outside(ctx, "sender", senders_send, NULL);
+        if (sim.plan.consumer_timeout_s > 0)
+                spawn_outside(ctx, "consumer timeout", faults_time_out_consumers, NULL);
 
         endings_run(ctx, inject_faults(ctx));
         tell("fault", "all are over");

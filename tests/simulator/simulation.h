@@ -8,7 +8,9 @@
  *     plan.c          the settings and events that a seed draws, and the bridge's configuration for them
  *     faults.c        what goes wrong
  *     endings.c       the last fault of a run, which can strand events
- *     ledger.c        check: no event is lost or stranded
+ *     ledger.c        check: no event is lost
+ *     progress.c      check: each event is settled in time, or shown as blocking; the operator's `skip`
+ *     truth.c         check: no processed event is reported as not delivered
  *     dead_letters.c  check: the manual allows each dead letter
  *     requests.c      check: each request to the API
  *     retries.c       check: no event is retried too early, too often or for too long
@@ -42,9 +44,11 @@ enum {
         BACKOFF_MS_MAX = 30 * 1000, /* `backoff.cap` */
         RETRY_AFTER_MS = 20 * 1000, /* of each 429 */
         ID_BYTES = 80,
-        RESPONSE_BYTES_MAX = 4096, /* of a bridge's response to a client */
-        TIMEOUT_MS = 10 * 1000,    /* of the bridge's requests, and of those that come to it */
+        RESPONSE_BYTES_MAX = 16384, /* of a bridge's response to a client */
+        TIMEOUT_MS = 10 * 1000,     /* of the bridge's requests, and of those that come to it */
         DRAIN_MS = 15 * 1000,
+        /* For the next event to be settled after the faults. A denied channel is requested again after 10 minutes. */
+        RECOVERY_MS = 20 * 60 * 1000,
 };
 
 /* All events pass this queue. */
@@ -84,6 +88,8 @@ typedef enum api_state {
 
 typedef enum ending { ENDS_QUIETLY, ENDS_SCALED_DOWN, ENDS_RESTARTED, ENDS_WITH_RECOVERIES } ending;
 
+typedef enum on_block { ON_BLOCK_DEAD_LETTER, ON_BLOCK_STOP, ON_BLOCK_WAIT } on_block;
+
 typedef struct plan {
         source source;
         bool is_quorum, is_ordered, has_batches;
@@ -117,6 +123,8 @@ typedef struct plan {
                 stuck_tenant; /* how the API treats the tenant with key 0, until all other tenants' events have come to their end */
         bool has_unmatched; /* events that the routes do not match, and dead-letter */
         bool has_rate, has_auto_concurrency, acks_after_reply; /* more settings of the routes */
+        on_block on_block;
+        unsigned consumer_timeout_s; /* the broker requeues the unacknowledged events this often; 0: never */
 } plan;
 
 /* The latest call that a client has made for an event. */
@@ -155,11 +163,14 @@ typedef struct event {
         bool is_accepted;       /* its sender was told that it is safe */
         bool is_excused;        /* a fault has destroyed a copy of it, which no bridge could help */
         bool is_answered;       /* its caller has the result */
-        bool was_redelivered, was_republished, was_replayed;
+        bool was_redelivered, was_republished, was_parked, was_replayed;
         bool may_have_duplicate;       /* a route may have two messages of it */
+        const struct instance *mover;  /* borrowed; the last bridge that has published it to another queue */
+        unsigned moved_on;             /* the cable of that publish */
         const struct command *read_by; /* borrowed; the last command to which the broker has delivered it */
         bool was_replayed_from_file;   /* its dead letter stayed, so a later replay repeats the event */
         int64_t first_given_ms;        /* when the broker first delivered it */
+        int64_t last_given_ms;
         unsigned refused_connections_before; /* sim.refused_connections at that time */
         int64_t delivery_count_max;          /* the highest x-delivery-count */
         unsigned untried_n;                  /* of these, deliveries of a message that records no attempt */
@@ -220,6 +231,7 @@ typedef struct request {
         unsigned call_number;           /* 0: it is no call, or was not its event's latest */
         char key[IDEMPOTENCY_KEY_BYTES];
         bool is_maybe_delivered; /* X-Celadon-Maybe-Delivered */
+        bool is_redelivered;     /* X-Celadon-Redelivered */
 } request;
 
 /* One event in one request, as the API has seen it. */
@@ -320,10 +332,19 @@ static inline bool plan_has_calls(void)
         return sim.plan.source >= FROM_PLAIN_CALLS;
 }
 
+/* An event that blocks its key for long would reach any delivery limit. */
+static inline bool plan_has_delivery_limit(void)
+{
+        return sim.plan.on_block == ON_BLOCK_DEAD_LETTER && sim.plan.consumer_timeout_s == 0;
+}
+
 /* --- faults.c --------------------------------------------------------------------------------- */
 
 /* A task that injects one fault, and ends when the fault is over. */
 int faults_strike(cel_ctx *ctx, void *unused);
+
+/* A task that applies plan.consumer_timeout_s, until it is cancelled. */
+int faults_time_out_consumers(cel_ctx *ctx, void *unused);
 
 /* Draw `n` kinds of faults, for plan.faults. */
 uint64_t faults_draw_kinds(uint64_t *dice, unsigned n);
@@ -372,6 +393,22 @@ void ledger_mend_api(void);
 
 /* The first event that has not come to its end; 0: all have. */
 unsigned ledger_find_unfinished(void);
+
+/* --- progress.c ------------------------------------------------------------------------------- */
+
+/* Call this each second after the faults. `n` is the first event that is not settled; 0: all events are settled. */
+void progress_check(cel_ctx *ctx, unsigned n);
+
+/* Skip a random event among those that the bridge shows as blocking. */
+void progress_skip_any(cel_ctx *ctx, const instance *bridge, uint64_t *dice);
+
+/* Has the operator asked to skip the event of this dead letter? */
+bool progress_was_skipped(const cel_message *letter);
+
+/* --- truth.c ---------------------------------------------------------------------------------- */
+
+void truth_check_request(const request *rq);
+void truth_check_dead_letter(unsigned n, unsigned route, const cel_message *letter);
 
 /* --- dead_letters.c --------------------------------------------------------------------------- */
 
@@ -469,7 +506,7 @@ void network_cut(cable *c, bool tells_bridge, bool tells_server);
 int senders_send(cel_ctx *ctx, void *unused);
 
 /* POST `body` to a bridge's socket, with more header lines in `fields`, and read the response. Returns 0 when the bridge has closed the
- * connection. */
+ * connection. With a NULL `body`, the request is a GET. */
 int senders_post(cel_ctx *ctx, const char *socket, const char *path, const char *fields, const char *body,
                  char ret_response[RESPONSE_BYTES_MAX]);
 
