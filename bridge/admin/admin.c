@@ -83,8 +83,7 @@ static void get_readyz(call *c)
         json_t *reasons = json_array(), *notes = json_array();
 
         bridge_watch_find_reasons(c->watch, reasons, notes);
-        bridge_watch_find_notes(c->watch, notes);
-        bridge_watch_find_blocking(c->watch, cel_ctx_now(c->ctx), !c->request->probes_only, notes);
+        bridge_watch_find_notes(c->watch, cel_ctx_now(c->ctx), !c->request->probes_only, notes);
         bool ready = json_array_size(reasons) == 0;
         say_json(c, ready ? 200 : 503,
                  json_pack("{s:b, s:o, s:o}", "ready", ready, "reasons", reasons, "notes", notes));
@@ -186,8 +185,7 @@ static void say_status(call *c, const bridge_chosen_routes *chosen)
         bridge_text *body = &c->answer->body;
 
         bridge_watch_find_reasons(c->watch, reasons, notes);
-        bridge_watch_find_notes(c->watch, notes);
-        bridge_watch_find_blocking(c->watch, cel_ctx_now(c->ctx), !c->request->probes_only, notes);
+        bridge_watch_find_notes(c->watch, cel_ctx_now(c->ctx), !c->request->probes_only, notes);
         if (*c->watch->fleet->newer_waits) /* whose text is not for who may only ask for probes */
                 json_array_append_new(notes,
                                       json_sprintf("a reload is pending: %s", c->watch->fleet->newer_waits));

@@ -6,6 +6,8 @@
 #include "bridge/admin/routes.h"
 #include "bridge/config/uses.h"
 #include "bridge/route/blocking.h"
+#include "bridge/route/due_queue.h"
+#include "bridge/route/isolation.h"
 #include "bridge/route/opening.h"
 #include "bridge/route/source.h"
 #include "bridge/text/json.h"
@@ -306,6 +308,21 @@ static const char *find_park_failing(const bridge_route *route)
         return route->meter.parks_failing ? route->config->name : NULL;
 }
 
+static const char *find_responses_failing(const bridge_route *route)
+{
+        return route->meter.responses_failing ? route->config->name : NULL;
+}
+
+static const char *find_jq_failing(const bridge_route *route)
+{
+        return route->meter.jq_failing ? route->config->name : NULL;
+}
+
+static const char *find_not_renewed(const bridge_route *route)
+{
+        return route->target && bridge_target_cannot_renew(route->target) ? route->config->name : NULL;
+}
+
 static const char *find_deleting(const bridge_route *route)
 {
         return bridge_deletes_unasked(route->config) && route->unmatched > 0 ? route->config->name : NULL;
@@ -358,7 +375,7 @@ static void add_blocking_note(const bridge_route *route, const bridge_in_hand *e
         bridge_text_fini(&text);
 }
 
-void bridge_watch_find_blocking(const bridge_watch *watch, cel_time now, bool with_details, json_t *notes)
+static void add_blocking_notes(const bridge_watch *watch, cel_time now, bool with_details, json_t *notes)
 {
         size_t n = 0;
 
@@ -378,7 +395,35 @@ void bridge_watch_find_blocking(const bridge_watch *watch, cel_time now, bool wi
                                             n - REMARKS_MAX));
 }
 
-void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes)
+static void add_count(json_t *notes, const char *format, unsigned long long n)
+{
+        if (n > 0)
+                json_array_append_new(notes, json_sprintf(format, n));
+}
+
+/* Events that wait for a reason that is not the state of a route. */
+static void add_waiting_notes(const bridge_fleet *fleet, cel_time now, json_t *notes)
+{
+        uint64_t requeued = fleet->commons.memory ? cel_memory_limit_given_back(fleet->commons.memory) : 0;
+        uint64_t overdue = 0;
+        size_t tenants = 0;
+
+        for (size_t i = 0; i < fleet->routes_n; i++)
+                tenants += bridge_route_keys_in_trouble(fleet->routes[i], now, NULL, 0);
+        for (const bridge_broker *broker = fleet->brokers; broker; broker = broker->next)
+                overdue += bridge_due_overdue(broker);
+        add_count(notes, "tenants whose events are delayed: %llu; see keys_in_trouble in GET /routes",
+                  tenants);
+        add_count(
+                notes,
+                "delayed events that cannot return to their source queue: %llu; BRIDGE-PARK-OVERDUE in the log names the queue",
+                overdue);
+        add_count(notes,
+                  "messages that were requeued because the bridge had reached mem_max: %llu; raise mem_max",
+                  requeued);
+}
+
+void bridge_watch_find_notes(const bridge_watch *watch, cel_time now, bool with_details, json_t *notes)
 {
         static const char deletes[] =
                 "route %s has deleted unmatched events from a shared queue: set its \"on_unmatched\" to dead_letter to keep them, or to ack if that is intended";
@@ -392,6 +437,14 @@ void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes)
                 {find_park_failing, NULL,
                  "route %s could not publish its latest event to a delay queue; the log has the reason",
                  "%zu more routes could not publish to a delay queue"},
+                {find_responses_failing, NULL,
+                 "route %s could not publish its latest response to its response queue; the log has the reason",
+                 "%zu more routes could not publish to their response queues"},
+                {find_jq_failing, NULL,
+                 "route %s cannot start celadon-jq, so its events wait; the log has the reason",
+                 "%zu more routes cannot start celadon-jq"},
+                {find_not_renewed, NULL, "route %s cannot renew its credentials; the log has the reason",
+                 "%zu more routes cannot renew their credentials"},
                 {find_deleting, NULL, deletes, "%zu more routes have deleted unmatched events"},
                 {find_matchless, NULL, "route %s has matched no event so far: check its \"match\" filter",
                  "%zu more routes have matched no event so far"},
@@ -400,6 +453,8 @@ void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes)
         };
 
         add_remarks(watch, remarks, sizeof(remarks) / sizeof(remarks[0]), notes);
+        add_blocking_notes(watch, now, with_details, notes);
+        add_waiting_notes(watch->fleet, now, notes);
 }
 
 /* --- Routes and stages ------------------------------------------------------------------------ */

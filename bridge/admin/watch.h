@@ -70,10 +70,9 @@ void bridge_watch_enter(bridge_watch *watch, bridge_stage stage);
 /* Add sentences to JSON arrays: why the bridge is not ready; what else is good to know. If the bridge takes requests, a load balancer asks whether
  * to send more, and what keeps only events from their routes is no reason against that. */
 void bridge_watch_find_reasons(const bridge_watch *watch, json_t *reasons, json_t *notes);
-void bridge_watch_find_notes(const bridge_watch *watch, json_t *notes);
 
-/* Add a note for each event that blocks a route. Without `with_details`, the notes have no data of events or of the API, and suit other hosts. */
-void bridge_watch_find_blocking(const bridge_watch *watch, cel_time now, bool with_details, json_t *notes);
+/* Without `with_details`, the notes have no data of events or of the API, and suit other hosts. */
+void bridge_watch_find_notes(const bridge_watch *watch, cel_time now, bool with_details, json_t *notes);
 
 /* The queues as a JSON array. If there are more than `limit`, it has those in which most messages wait. Returns NULL when memory is out. */
 json_t *bridge_backlog_json(const bridge_backlog *backlog, size_t limit);

@@ -266,6 +266,11 @@ const char *bridge_target_credentials(const bridge_target *target)
         return place && place->token ? place->token->value : NULL;
 }
 
+bool bridge_target_cannot_renew(const bridge_target *target)
+{
+        return target->tokens.place && target->tokens.place->failing;
+}
+
 void bridge_target_count_tokens(const bridge_target *target, uint64_t *ret_ok, uint64_t *ret_failed)
 {
         *ret_ok = target->tokens.fetches_ok;

@@ -40,6 +40,9 @@ bridge_certificate_term bridge_target_certificate(const bridge_target *target);
 /* The header's value that was sent last; NULL: none. Borrowed until the next wait. */
 const char *bridge_target_credentials(const bridge_target *target);
 
+/* Did the last attempt to obtain credentials fail? */
+bool bridge_target_cannot_renew(const bridge_target *target);
+
 /* How often a route has got other credentials, and how often it has not; the first ones count. */
 void bridge_target_count_tokens(const bridge_target *target, uint64_t *ret_ok, uint64_t *ret_failed);
 

@@ -71,6 +71,8 @@ typedef struct bridge_meter {
         size_t in_hand_bytes;
         bool dead_letters_failing; /* the last one could not be published */
         bool parks_failing;        /* likewise, the last copy of an event that was to be parked */
+        bool responses_failing;    /* the last publish to the response queue failed */
+        bool jq_failing;           /* the last start of celadon-jq failed */
 
         /* When the log said that an attempt failed, if only in the name of another route. 0: never. */
         cel_time failure_told;

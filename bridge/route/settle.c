@@ -37,10 +37,9 @@ int bridge_publish_until_safe(cel_ctx *ctx, const bridge_outgoing *out)
         bool is_letter = out->proof == BRIDGE_PROOF_DEAD_LETTER;
         bool *failing = is_letter ? &route->meter.dead_letters_failing : &route->meter.parks_failing;
         bridge_limited_log id = is_letter ? BRIDGE_LOG_DEAD_LETTER_FAILED : BRIDGE_LOG_PARK_FAILED;
-        bool response_failing = false;
 
         if (out->proof == BRIDGE_PROOF_ANSWER) {
-                failing = &response_failing;
+                failing = &route->meter.responses_failing;
                 id = BRIDGE_LOG_RESPONSE_FAILED;
         }
         for (unsigned n = 1;; n++) {

@@ -6,7 +6,7 @@ import base64
 import pytest
 
 from oracle import notification
-from parts import bridge_config, route
+from parts import Admin, bridge_config, route
 from parts.issuer import Issuer, Keystone
 
 DEAD = 'celadon.dead.instances'
@@ -90,15 +90,17 @@ def test_while_there_is_no_token_nothing_is_sent_and_the_event_waits(bus, api, s
         issuer.status = 503
         bridge = start_bridge(bridge_config(bus.url(), auth_route(api.url, {'oauth2': {
             'token_url': issuer.url, 'client_id': 'bridge', 'client_secret': f'file:{secret}', 'client_auth': 'post'}},
-            max_attempts=1))).ready()
+            max_attempts=1), admin={'listen': '127.0.0.1:0'})).ready()
         bus.publish(notification())
         failed = bridge.wait_log('BRIDGE-AUTH-NOT-RENEWED')
         assert 'the token endpoint returned HTTP 503: temporarily_unavailable' in failed.text
         issuer.requests.wait_for(3)
         assert len(api.requests) == 0
+        Admin(bridge).wait_for_note('cannot renew its credentials')
 
         issuer.status = 200
         assert api.answered.get(0).headers['authorization'] == f'Bearer token-{len(issuer.requests)}'
+        Admin(bridge).wait_for_note('credentials', present=False)
         assert issuer.requests.get(0)[1] == {'grant_type': 'client_credentials', 'client_id': 'bridge', 'client_secret': 's3cret'}
         assert bridge.drain() == 0
     assert len(api.requests) == 1

@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An event blocks an ordered route: the event keeps its history, the bridge reports it, and an operator can skip it."""
+"""An event blocks its route: the event keeps its history, the bridge reports it, and an operator can skip it."""
 
 import json
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from parts import bridge_config, poll
+from parts import bridge_config, poll, program, released_program
 from parts.admin import Admin, value
 from parts.api import Gate
 from parts.bridge import run_program
+from parts.proxy import AmqpProxy, cut_before
 
 DEAD = 'celadon.dead.ledger'
 
@@ -146,3 +148,52 @@ def test_skip_refuses_an_id_of_several_events_and_probe_retries_them(bus, api, s
     poll(lambda: len(accepted(api)) == 2, 'both payments')
     assert bridge.drain() == 0
     assert bus.queue(DEAD).ready == 0
+
+
+@pytest.mark.long
+def test_the_last_release_replays_a_skipped_event(bus, api, start_bridge, tmp_path):
+    api.respond = lambda request: 500
+    pay(bus, 'a', 'pay-1')
+    bridge = start_bridge(config(bus, api, f'unix:{tmp_path}/admin', on_block='stop', order_block_max='100ms'), services=False).ready()
+    wait_until_blocked(Admin(bridge))
+    assert run_program('bridge', 'skip', bridge.config_path, 'pay-1').returncode == 0
+    api.respond = lambda request: 200
+    old = [released_program(), 'bridge']
+    assert 'skipped' in subprocess.check_output([*old, 'dead-letters', 'list', bridge.config_path], text=True)
+    subprocess.run([*old, 'replay', bridge.config_path], check=True)
+    poll(lambda: accepted(api) == ['pay-1'], 'the replayed payment')
+    assert bridge.drain() == 0
+    assert bus.queue(DEAD).ready == 0
+
+
+def test_a_dead_letter_is_maybe_delivered_if_rabbitmq_has_requeued_its_event_meanwhile(bus, api, start_bridge):
+    """The standby delivers the event while the first request is in flight. The API then rejects the first request as a duplicate."""
+    gate = Gate()
+    api.respond = lambda request: 200 if 'standby' in request.path else gate(request)
+    route = {'name': 'ledger', 'from': {'queue': 'payments'}, 'to': {'url': api.url}}
+    with AmqpProxy(bus.broker.port) as proxy:
+        first = start_bridge(bridge_config(bus.url(port=proxy.port), route), services=False).ready()
+        pay(bus, 'a', 'pay-1')
+        assert api.requests.get(0).headers['x-celadon-maybe-delivered'] == '0'
+        standby = start_bridge(bridge_config(bus.url(), route | {'to': {'url': f'{api.url}/standby'}}), services=False).ready()
+        proxy.at('broker', 'basic.deliver', cut_before)
+        pay(bus, 'b', 'pay-2')
+        first.wait_log('TRANSPORT-DOWN')
+        poll(lambda: 'pay-1' in accepted(api), 'the request of the standby')
+        gate.answer(422)
+        [letter] = bus.take(DEAD, 1)
+        assert letter.headers['x-celadon-maybe-delivered'] is True
+        assert first.drain() == standby.drain() == 0
+
+
+def test_a_route_reports_that_its_events_wait_for_jq(bus, api, start_bridge, tmp_path):
+    worker = tmp_path / 'celadon-jq'
+    worker.symlink_to(f'{program()}-jq')
+    bridge = start_bridge(config(bus, api, to={'url': api.url, 'transform': {'jq': '.'}}), services=False, environment={'CELADON_JQ': str(worker)}).ready()
+    worker.rename(tmp_path / 'removed')
+    pay(bus, 'a', 'pay-1')
+    Admin(bridge).wait_for_note('cannot start celadon-jq')
+    (tmp_path / 'removed').rename(worker)
+    poll(lambda: accepted(api) == ['pay-1'], 'the payment')
+    Admin(bridge).wait_for_note('celadon-jq', present=False)
+    assert bridge.drain() == 0

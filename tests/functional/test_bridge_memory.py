@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from oracle import notification
-from parts import PATIENCE_S, FaultServer, Outcome, bridge_config, faults, on_both_buses, route
+from parts import PATIENCE_S, Admin, FaultServer, Outcome, bridge_config, faults, on_both_buses, route
 from test_bridge_flow import wait_for_all
 from test_bridge_rpc import ask, caller, rpc  # pylint: disable=unused-import
 
@@ -54,10 +54,12 @@ def test_what_there_is_no_room_for_goes_back_once_and_not_again_and_again(bus, a
     """Quorum queues drop what is given back too often; RabbitMQ 4 does so unless it is told otherwise."""
     full = threading.Event()
     api.respond = lambda request: full.wait(PATIENCE_S) and 200
-    bridge = start_bridge(bridge_config(bus.url(rabbit_quorum_queue='true'), route(api.url, **flow), mem_max='8MiB')).ready()
+    bridge = start_bridge(bridge_config(bus.url(rabbit_quorum_queue='true'), route(api.url, **flow), mem_max='8MiB',
+                                        admin={'listen': '127.0.0.1:0'})).ready()
     bus.limit_deliveries('celadon', 3)
     bus.publish(*(notification(number, payload={'filler': 'x' * 400_000}) for number in range(60)))
 
+    Admin(bridge).wait_for_note('raise mem_max')
     bridge.wait_log('MEMORY-FULL')
     full.set()
     wait_for_all(api, 60)

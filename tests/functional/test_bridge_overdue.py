@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from parts import bridge_config, on_both_buses, poll, route, run_program
+from parts import Admin, bridge_config, on_both_buses, poll, route, run_program
 from parts.proxy import AmqpProxy, internal_error
 
 DELAY, DUE, OVERDUE = 'celadon.park.delay.200ms', 'celadon.park.due', 'celadon.park.overdue'
@@ -28,7 +28,7 @@ def config(bus, api, *names, ladder='200ms', **url_options):
     """Routes that park each failed event. Each declares and consumes a queue with its own name."""
     routes = [route(api.url, name, match=None, hold_max='0s', backoff={'base': '200ms', 'cap': '200ms'},
                     **{'from': {'binding': {'exchange': 'shop', 'declare_exchange': True, 'keys': [name], 'queue': name}}}) for name in names]
-    return bridge_config(bus.url(**url_options), *routes, park={'ladder': [ladder]})
+    return bridge_config(bus.url(**url_options), *routes, park={'ladder': [ladder]}, admin={'listen': '127.0.0.1:0'})
 
 
 def delay_events(bus, queue, exchange=DELAY):
@@ -57,6 +57,7 @@ def test_events_of_a_deleted_queue_are_overdue_until_it_exists_again(bus, api, s
 
     assert 'queue old: the queue does not exist' in bridge.wait_log('BRIDGE-PARK-OVERDUE').text
     poll(lambda: f'{STRANDED} delayed events are overdue' in findings(bridge), 'the finding of doctor')
+    Admin(bridge).wait_for_note(f'cannot return to their source queue: {STRANDED};')
     bridge.reload(config(bus, api, 'live', 'old'))
     api.answered.wait_for_each(BODIES, lambda request: request.body)
     bridge.wait_log('BRIDGE-PARK-RETURNED')

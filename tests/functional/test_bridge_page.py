@@ -69,6 +69,7 @@ def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path
     admin.wait_for('/routes/down', lambda answer: probe in answer.json()['limits'])
     shown = admin.wait_for('/routes/tenants', lambda answer: answer.json()['keys_in_trouble']).json()
     assert [(key['key'], key['status']) for key in shown['keys_in_trouble']] == [(f'{HOSTILE}\x1b[2J', 500)]
+    admin.wait_for_note('tenants whose events are delayed: 1;')
     metrics = admin.metrics()
     assert value(metrics, 'self_limit', route='down', limit='probe', unit=probe['unit'], cause=probe['cause'], key='breaker.open') == 30
     assert value(metrics, 'keys_in_trouble', route='tenants') == shown['keys_in_trouble_count'] == 1 and 'onerror' not in str(metrics)
@@ -101,22 +102,24 @@ def test_in_a_window_of_1280_pixels_no_table_is_cut_off_and_a_time_takes_one_lin
 def test_it_looks_as_the_readme_shows_it(tmp_path, api, start_bridge, browser):
     """Its picture is docs/page.png if CELADON_PICTURE names that file. Then there are more events, so that the curves have a shape."""
     picture = os.environ.get('CELADON_PICTURE')
-    api.respond = lambda request: 503 if request.path == '/billing' else 200
+    api.respond = lambda request: 500 if request.key == 'invoice-180' else 200
     port = process.free_port()
     bridge = start_bridge(json.dumps({
         'transport': FileBus(tmp_path / 'bus.db').url(), 'http': {'listen': f'127.0.0.1:{port}'}, 'admin': {'listen': '127.0.0.1:0'},
         'routes': [{'name': 'orders', 'from': {'http': '/orders'}, 'to': {'queue': 'orders'}},
                    {'name': 'shop', 'from': {'queue': 'orders'}, 'to': {'url': f'{api.url}/shop'}},
                    {'name': 'invoices', 'from': {'http': '/invoices'}, 'to': {'queue': 'invoices'}},
-                   {'name': 'billing', 'from': {'queue': 'invoices'}, 'to': {'url': f'{api.url}/billing'}}]}), services=False).ready()
+                   {'name': 'billing', 'from': {'queue': 'invoices'}, 'to': {'url': f'{api.url}/billing'}, 'order': 'key',
+                    'order_key': 'account-{json:/account}', 'on_block': 'wait', 'order_block_max': '1s'}]}), services=False).ready()
     browser.resize(1280, 720)
     browser.open(f'{Admin(bridge).address}/')
     for number in range(2000 if picture else 200):
         for path in 'orders', 'invoices':
-            request = urllib.request.Request(f'http://127.0.0.1:{port}/{path}', json.dumps({'number': number}).encode(), {'Content-Type': 'application/json'})
+            request = urllib.request.Request(f'http://127.0.0.1:{port}/{path}', json.dumps({'account': number % 100}).encode(),
+                                             {'Content-Type': 'application/json', 'Idempotency-Key': f'{path[:-1]}-{number}'})
             with urllib.request.urlopen(request) as answer:
                 assert answer.status == 202
-    browser.wait_for('orders', 'shop', 'Circuit breaker open: ', 'Total since start')
+    browser.wait_for('orders', 'shop', 'celadon bridge skip', 'Total since start')
     browser.screenshot(pathlib.Path(picture or tmp_path / 'page.png'))
     assert browser.complaints() == []
     assert bridge.drain() == 0

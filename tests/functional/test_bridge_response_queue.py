@@ -3,7 +3,7 @@
 
 import pytest
 
-from parts import bridge_config
+from parts import Admin, bridge_config
 from parts.waiting import poll
 
 DEAD = 'celadon.dead.jobs'
@@ -16,7 +16,7 @@ def start(bus, api, start_bridge):
     def start(timeout='30s', **settings):
         return start_bridge(bridge_config(bus.url(), {
             'name': 'jobs', 'from': {'queue': 'jobs', 'reply': {'queue': 'results'}}, 'to': {'url': api.url, 'timeout': timeout},
-            'backoff': {'base': '20ms', 'cap': '100ms'}, **settings}), services=False).ready()
+            'backoff': {'base': '20ms', 'cap': '100ms'}, **settings}, admin={'listen': '127.0.0.1:0'}), services=False).ready()
 
     return start
 
@@ -77,8 +77,10 @@ def test_an_event_stays_in_its_queue_while_its_response_cannot_be_stored(bus, ap
 
     bridge = start()
     bridge.wait_log('BRIDGE-RESPONSE-FAILED')
+    Admin(bridge).wait_for_note('response queue')
     bus.refuse_publishes('results', False)
     assert bus.take('results', 1)[0].properties['message_id'] == 'second'
+    Admin(bridge).wait_for_note('response queue', present=False)
     assert bridge.drain() == 0
     assert [request.key for request in api.requests.items()] == ['first', 'second', 'second']
     assert bus.queue('jobs')[:2] == bus.queue(DEAD)[:2] == (0, 0)

@@ -64,6 +64,10 @@ class Admin:
                 raise TookTooLong(f'GET {path} still says {answer.status}: {answer.text}')
         return answer
 
+    def wait_for_note(self, text, present=True):
+        """Wait until a note of /readyz contains `text`, or until no note does."""
+        self.wait_for('/readyz', lambda response: any(text in note for note in response.json()['notes']) == present)
+
     def metrics(self):
         """{(name, frozenset of labels): value}; the text is Prometheus's, each family once and with its type."""
         families = list(text_string_to_metric_families(self.ask('/metrics').text))
