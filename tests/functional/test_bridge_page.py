@@ -113,9 +113,9 @@ def test_it_looks_as_the_readme_shows_it(tmp_path, api, start_bridge, browser):
                     'order_key': 'account-{json:/account}', 'on_block': 'wait', 'order_block_max': '1s'}]}), services=False).ready()
     browser.resize(1280, 720)
     browser.open(f'{Admin(bridge).address}/')
-    for number in range(2000 if picture else 200):
+    for number in range(30000 if picture else 200):
         for path in 'orders', 'invoices':
-            request = urllib.request.Request(f'http://127.0.0.1:{port}/{path}', json.dumps({'account': number % 100}).encode(),
+            request = urllib.request.Request(f'http://127.0.0.1:{port}/{path}', json.dumps({'account': number % 1000}).encode(),
                                              {'Content-Type': 'application/json', 'Idempotency-Key': f'{path[:-1]}-{number}'})
             with urllib.request.urlopen(request) as answer:
                 assert answer.status == 202
