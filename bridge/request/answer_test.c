@@ -173,7 +173,38 @@ TEST(a_response_has_the_first_verdict_whose_conditions_hold)
 
                 judge_for(&w, cases[i].settings, cases[i].headers, cases[i].body);
                 CHECK_INT(w.outcome.verdict.class, cases[i].class);
-                CHECK(!w.outcome.verdict.ambiguous && !w.attempts.history.maybe_delivered);
+                CHECK(!w.outcome.verdict.ambiguous);
+                CHECK_INT(w.attempts.history.maybe_delivered,
+                          cases[i].settings == by_code && !*cases[i].body);
+        }
+}
+
+TEST(an_event_is_maybe_delivered_after_a_response_that_does_not_deny_its_processing)
+{
+        static const struct {
+                int status;
+                const char *body;
+                bool is_maybe_delivered;
+        } cases[] = {
+                {303, "", true},
+                {502, "", true},
+                {504, "", true},
+                {524, "", true},
+                {200, "{\"status\": \"created\"}", true},
+                {200, "{\"status\": 504}", true},
+                {200, "{\"status\": \"RETRY\"}", false},
+                {307, "", false},
+                {422, "", false},
+                {500, "", false},
+                {503, "", false},
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                world w = {.config.verdicts.reject_ambiguous = true};
+
+                judge(&w, cases[i].status, "", cases[i].body);
+                CHECK_INT(w.attempts.history.maybe_delivered, cases[i].is_maybe_delivered);
+                CHECK(w.outcome.verdict.class != BRIDGE_OK && !w.outcome.verdict.ambiguous);
         }
 }
 

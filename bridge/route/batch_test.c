@@ -388,8 +388,9 @@ TEST(conditions_apply_to_each_result_by_position_if_the_ids_are_not_those_of_the
 
                 CHECK_INT(w.events[0].outcome.verdict.class, cases[i].first);
                 CHECK_INT(w.events[1].outcome.verdict.class, cases[i].second);
-                CHECK(!w.events[0].attempts.history.maybe_delivered &&
-                      !w.events[1].attempts.history.maybe_delivered);
+                CHECK(!w.events[0].attempts.history.maybe_delivered);
+                CHECK_INT(w.events[1].attempts.history.maybe_delivered,
+                          cases[i].second == BRIDGE_RETRY); /* no status */
                 world_fini(&w);
         }
 }
