@@ -170,6 +170,8 @@ static int try_until_answered(cel_ctx *ctx, bridge_route *route, const cel_notif
                         return CEL_ECANCELED;
                 if (turn == BRIDGE_TURN_LATER)
                         break;
+                /* The broker requeues a call whose channel has closed, so another bridge may have sent the call since. */
+                attempts->history.maybe_delivered |= cel_notification_is_stale(call);
                 int r = bridge_make_attempt(ctx, route, call, request, attempts, &outcome, NULL);
                 decision = bridge_complete_attempt(ctx, route, wait, attempts, r < 0 ? NULL : &outcome);
                 if (r < 0)
