@@ -10,7 +10,8 @@ import time
 
 from parts import Client
 
-ROUTES = 'plain', 'ordered', 'batched', 'isolated'
+ORDERED = 'ordered', 'stopping'
+ROUTES = 'plain', *ORDERED, 'batched', 'isolated'
 
 
 class Accounts:
@@ -21,11 +22,12 @@ class Accounts:
         self.deliveries = collections.Counter()  # successful deliveries, by id
         self.dead = set()  # ids in the dead-letter queues at the end
         self.purged = set()  # ids that the operator has chosen to delete
+        self.skipped = set()  # ids that `skip` has reported as dead-lettered
         self.overtaken = []
         self.status = 200  # of the API for all events; another status is a bad deployment
         self.fails_on_poison = True
         self._rejected = set()  # ids that may have been dead-lettered, so that they may return out of order
-        self._latest = {}  # the highest `n` that was delivered, by order key
+        self._latest = {}  # the highest `n` that was delivered, by route and order key
         self._lock = threading.Lock()
 
     def respond(self, request):
@@ -44,11 +46,16 @@ class Accounts:
 
     def _deliver(self, event):
         self.deliveries[event['id']] += 1
-        if event['route'] == 'ordered' and self.deliveries[event['id']] == 1 and event['id'] not in self._rejected:
-            if event['n'] < self._latest.get(event['key'], 0):
+        key = event['route'], event['key']
+        if event['route'] in ORDERED and self.deliveries[event['id']] == 1 and event['id'] not in self._rejected:
+            if event['n'] < self._latest.get(key, 0):
                 self.overtaken.append(event['id'])
-                print(time.strftime('%H:%M:%S'), event['id'], 'was overtaken by', self._latest[event['key']], flush=True)
-            self._latest[event['key']] = max(event['n'], self._latest.get(event['key'], 0))
+                print(time.strftime('%H:%M:%S'), event['id'], 'was overtaken by', self._latest[key], flush=True)
+            self._latest[key] = max(event['n'], self._latest.get(key, 0))
+
+    def allow_overtaking(self, event_id):
+        with self._lock:
+            self._rejected.add(event_id)
 
     def missing(self):
         with self._lock:
@@ -58,7 +65,8 @@ class Accounts:
         delivered = self.accepted & self.deliveries.keys()
         dead = (self.accepted & self.dead) - delivered
         return (f'{len(self.accepted)} accepted: {len(delivered)} delivered, {len(dead)} dead letters, {len(self.purged - delivered - dead)} purged, '
-                f'{len(self.missing())} lost; {sum(self.deliveries.values()) - len(self.deliveries)} duplicates, {len(self.overtaken)} overtaken')
+                f'{len(self.missing())} lost; {sum(self.deliveries.values()) - len(self.deliveries)} duplicates, {len(self.overtaken)} overtaken, '
+                f'{len(self.skipped)} skipped')
 
     def send(self, route, key, ports, rng, stop):
         """A sender. It repeats each request until it gets a 2xx, and changes to the other bridge after each failure."""

@@ -112,10 +112,13 @@ class Bridges(Actor):
         self._configure, self._steady_at = configure, steady_at
         self._programs = program(), released_program()
         self.ports = [process.free_port(), process.free_port()]
+        self._admin_ports = [process.free_port(), process.free_port()]
+        self.config_files = [pathlib.Path(process.make_folder()) / 'bridge.yaml' for _ in self.ports]  # for commands
         self.versions = [0, 0]  # indexes of self._programs
         self.running = [None, None]
         self.usage = []  # (memory, descriptors) of the first bridge since its last start
         for number in range(2):
+            self.config_files[number].write_text(self._config(number))
             self._start(number).ready()
 
     def _start(self, number):
@@ -125,7 +128,7 @@ class Bridges(Actor):
         return self.running[number]
 
     def _config(self, number):
-        return self._configure(self.ports[number], concurrency=self.rng.randint(4, 12))
+        return self._configure(self.ports[number], self._admin_ports[number], concurrency=self.rng.randint(4, 12))
 
     def _choose(self):
         return self.rng.choice((0, 1)) if time.monotonic() < self._steady_at or self.versions[0] else 1
@@ -220,3 +223,29 @@ class Operator(Actor):
         self._accounts.purged |= {json.loads(letter['body'])['id'] for letter in letters}
         if letters:
             self._celadon('dead-letters purge', '--file', self._save(letters), '--yes')
+
+
+class Skipper(Actor):
+    """Skips the events that block the route `stopping`. The last release has no `skip`, so that route waits while the last release holds the event."""
+    STEPS = ('skip',)
+    REST_S = 2, 6
+
+    def __init__(self, rng, stop, bridges, accounts):
+        super().__init__(rng, stop)
+        self._bridges, self._accounts = bridges, accounts
+
+    def _celadon(self, *arguments):
+        """The command's JSON output, or None if the command has failed."""
+        done = subprocess.run([program(), *arguments, '--json'], capture_output=True, text=True, timeout=RECOVERY_S, check=False)
+        assert done.returncode in (0, 1, 2, 3), done
+        return json.loads(done.stdout) if done.returncode == 0 else None
+
+    def skip(self):
+        for config in self._bridges.config_files:
+            for route in (self._celadon('top', config, '--once', '--route', 'stopping') or {}).get('routes', []):
+                for event in route.get('blocking', []):
+                    self._accounts.allow_overtaking(event['id'])
+                    outcome = (self._celadon('bridge', 'skip', config, event['id']) or {}).get('outcome')
+                    self.done[f'skip: {outcome}'] += 1
+                    if outcome == 'dead_letter':
+                        self._accounts.skipped.add(event['id'])

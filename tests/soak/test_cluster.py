@@ -3,6 +3,7 @@
 The seed repeats the order and the duration of the faults, but not the timing of the programs."""
 
 import concurrent.futures
+import functools
 import json
 import os
 import random
@@ -10,8 +11,8 @@ import statistics
 import threading
 import time
 
-from accounts import ROUTES, Accounts
-from actors import RECOVERY_S, Bridges, Deployments, Nodes, Operator
+from accounts import ORDERED, ROUTES, Accounts
+from actors import RECOVERY_S, Bridges, Deployments, Nodes, Operator, Skipper
 
 from parts import Api, entry_config, poll, released_program, releases
 from parts.cluster import Cluster
@@ -19,9 +20,11 @@ from parts.cluster import Cluster
 SECONDS = 60 * float(os.environ.get('CELADON_MINUTES', '3'))
 SEED = int(os.environ.get('CELADON_SEED') or random.SystemRandom().randrange(2**32))
 KEYS = 'a', 'b', 'c'  # each route has one sender for each key
+ORDER = {'order': 'key', 'order_key': '{json:/key}', 'delivery_limit': 'none',
+         'concurrency': 8}  # a quorum queue keeps its order only while the prefetch count is not lowered
 SETTINGS = {'plain': {},
-            'ordered': {'order': 'key', 'order_key': '{json:/key}', 'order_block_max': '20s', 'delivery_limit': 'none',
-                        'concurrency': 8},  # a quorum queue keeps its order only while the prefetch count is not lowered
+            'ordered': {**ORDER, 'order_block_max': '20s'},
+            'stopping': {**ORDER, 'order_block_max': '2s', 'on_block': 'stop'},
             'batched': {'batch': {'count': 4, 'linger': '200ms'}},
             'isolated': {'isolation_key': '{json:/key}'}}
 
@@ -30,16 +33,16 @@ def declare_sources(bus):
     bus.set_default_queue_type('quorum')
     with bus.channel() as channel:
         for name in ROUTES:
-            arguments = {'x-queue-type': 'quorum', 'x-delivery-limit': 10**9, 'x-single-active-consumer': name == 'ordered'}
+            arguments = {'x-queue-type': 'quorum', 'x-delivery-limit': 10**9, 'x-single-active-consumer': name in ORDERED}
             channel.queue_declare(name, durable=True, auto_delete=False, arguments=arguments)
 
 
-def configuration(url, api, port, concurrency):
+def configuration(url, api, port, admin_port, concurrency):
     """The last release accepts this configuration too."""
     inbound = [{'name': f'to-{name}', 'from': {'http': f'/{name}'}, 'to': {'queue': name, 'declare': False}} for name in ROUTES]
     outbound = [{'name': name, 'from': {'queue': name}, 'to': {'url': f'{api.url}/{name}', 'timeout': f'{10 + concurrency}s'}, 'concurrency': concurrency,
                  'hold_max': '2s', 'backoff': {'base': '200ms', 'cap': '3s'}, 'breaker': {'open': '1s', 'cap': '2s'}, **SETTINGS[name]} for name in ROUTES]
-    return entry_config(url, *inbound, *outbound, port=port, drain='5s', park={'ladder': ['1s', '3s']})
+    return entry_config(url, *inbound, *outbound, port=port, drain='5s', park={'ladder': ['1s', '3s']}, admin={'listen': f'127.0.0.1:{admin_port}'})
 
 
 def play(actors, accounts, ports, stop):
@@ -87,9 +90,10 @@ def test_no_event_is_lost_or_overtaken_on_a_cluster_with_faults():
         bus = cluster.vhost()
         declare_sources(bus)
         url = bus.url()
-        bridges = Bridges(rng('bridges'), stop, lambda port, concurrency: configuration(url, api, port, concurrency), time.monotonic() + SECONDS / 3)
+        bridges = Bridges(rng('bridges'), stop, functools.partial(configuration, url, api), time.monotonic() + SECONDS / 3)
         nodes = Nodes(rng('nodes'), stop, cluster, bus.name)
-        actors = nodes, bridges, Deployments(rng('api'), stop, api, accounts), Operator(rng('operator'), stop, configuration(url, api, 1, 4), accounts)
+        actors = (nodes, bridges, Deployments(rng('api'), stop, api, accounts), Operator(rng('operator'), stop, configuration(url, api, 1, 2, 4), accounts),
+                  Skipper(rng('skipper'), stop, bridges, accounts))
         nodes.wait_for_replicas()
         queues = lasting_queues(bus).keys()
         try:
@@ -109,8 +113,9 @@ def test_no_event_is_lost_or_overtaken_on_a_cluster_with_faults():
         print(f'first bridge: {usual_memory / 2**20:.1f} MiB and {usual_descriptors:.0f} descriptors in the first half, '
               f'{memory / 2**20:.1f} MiB and {descriptors} at the end; {len(queues)} queues')
         assert accounts.overtaken == []
+        assert accounts.skipped <= accounts.dead | accounts.purged
         assert {name.partition('-')[0] for name in accounts.deliveries} == set(ROUTES)
         assert memory <= usual_memory + 8 * 2**20
-        assert descriptors <= usual_descriptors + 12 * len(ROUTES)  # the connections to the API come and go
+        assert descriptors <= usual_descriptors + 48  # the connections to the API come and go
         assert lasting_queues(bus).keys() - queues <= {'celadon.park.for.isolated'}  # the bridge declares a backlog queue when it needs the queue
         assert [bridge.drain() for bridge in bridges.running] == [0, 0]
