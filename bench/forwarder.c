@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The least work that forwards a queue to HTTP: librabbitmq, keep-alive connections to 127.0.0.1, and epoll. Each message is posted
- * unchanged, and acknowledged after a 204. There are no retries, timeouts or metrics, and any failure ends the program.
- * On SIGTERM, the requests in flight finish. */
+ * unchanged, and acknowledged after a 204, with one frame for many messages. There are no retries, timeouts or metrics, and any failure
+ * ends the program. On SIGTERM, the requests in flight finish. */
 #include "peer.h"
 
 #include <netinet/in.h>
@@ -22,9 +22,10 @@ typedef struct forwarder {
         amqp_connection_state_t broker;
         int epoll_fd;
         int sockets[CONNECTIONS_MAX];
-        uint64_t delivery_tags[CONNECTIONS_MAX]; /* of the request in flight on each socket */
+        uint64_t delivery_tags[CONNECTIONS_MAX]; /* of the request in flight on each socket; 0: idle */
         uint32_t idle[CONNECTIONS_MAX];          /* a stack of indexes into `sockets` */
         uint32_t n_sockets, n_idle;
+        uint64_t last_posted, last_acknowledged; /* delivery tags */
 } forwarder;
 
 static void require(bool ok, const char *action)
@@ -77,13 +78,13 @@ static bool post_next(forwarder *f)
         uint32_t i = f->idle[--f->n_idle];
 
         require(writev(f->sockets[i], request, 2) == (ssize_t)(n + body.len), "send a request");
-        f->delivery_tags[i] = envelope.delivery_tag;
+        f->delivery_tags[i] = f->last_posted = envelope.delivery_tag;
         amqp_destroy_envelope(&envelope);
         return true;
 }
 
 /* nginx sends a 204 in one segment. */
-static void acknowledge(forwarder *f, uint32_t i)
+static void receive_response(forwarder *f, uint32_t i)
 {
         static const char accepted[] = "HTTP/1.1 204";
         char response[HEADERS_BYTES_MAX];
@@ -91,8 +92,21 @@ static void acknowledge(forwarder *f, uint32_t i)
 
         require(n >= (ssize_t)sizeof(accepted) && memcmp(response, accepted, sizeof(accepted) - 1) == 0,
                 "receive a 204");
-        peer_expect_ok(amqp_basic_ack(f->broker, PEER_CHANNEL, f->delivery_tags[i], 0), "acknowledge");
+        f->delivery_tags[i] = 0;
         f->idle[f->n_idle++] = i;
+}
+
+/* Acknowledge all messages before the oldest request in flight. */
+static void acknowledge(forwarder *f)
+{
+        uint64_t last = f->last_posted;
+
+        for (uint32_t i = 0; i < f->n_sockets; i++)
+                if (f->delivery_tags[i] > 0 && f->delivery_tags[i] <= last)
+                        last = f->delivery_tags[i] - 1;
+        if (last > f->last_acknowledged)
+                peer_expect_ok(amqp_basic_ack(f->broker, PEER_CHANNEL, last, 1), "acknowledge");
+        f->last_acknowledged = last;
 }
 
 static void forward(forwarder *f)
@@ -109,8 +123,9 @@ static void forward(forwarder *f)
                         if (events[i].data.u32 == TERMINATION)
                                 stopping = true;
                         else if (events[i].data.u32 != BROKER)
-                                acknowledge(f, events[i].data.u32);
+                                receive_response(f, events[i].data.u32);
                 }
+                acknowledge(f);
         }
 }
 
