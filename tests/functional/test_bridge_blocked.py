@@ -186,6 +186,23 @@ def test_a_dead_letter_is_maybe_delivered_if_rabbitmq_has_requeued_its_event_mea
         assert first.drain() == standby.drain() == 0
 
 
+def test_a_retried_call_is_maybe_delivered_if_rabbitmq_has_requeued_the_call_meanwhile(bus, api, start_bridge):
+    gate = Gate()
+    api.respond = lambda request: gate(request) if request is api.requests.get(0) else 200
+    route = {'name': 'ledger', 'from': {'queue': 'payments', 'reply': True}, 'to': {'url': api.url}, 'backoff': {'base': '20ms'}}
+    with AmqpProxy(bus.broker.port) as proxy:
+        bridge = start_bridge(bridge_config(bus.url(port=proxy.port), route), services=False).ready()
+        bus.publish('{}', exchange='', key='payments', properties={'message_id': 'call-1', 'reply_to': 'back', 'expiration': '600000'})
+        assert api.requests.get(0).headers['x-celadon-maybe-delivered'] == '0'
+        proxy.at('broker', 'basic.deliver', cut_before)
+        pay(bus, 'b', 'pay-2')
+        bridge.wait_log('TRANSPORT-DOWN')
+        gate.answer(408)
+        poll(lambda: 2 in attempts(api), 'the retry')
+        assert api.requests.get(attempts(api).index(2)).headers['x-celadon-maybe-delivered'] == '1'
+        assert bridge.drain() == 0
+
+
 def test_a_route_reports_that_its_events_wait_for_jq(bus, api, start_bridge, tmp_path):
     worker = tmp_path / 'celadon-jq'
     worker.symlink_to(f'{program()}-jq')
