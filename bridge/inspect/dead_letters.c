@@ -249,6 +249,9 @@ static int count_messages(cel_ctx *ctx, const passing *p, count *counts, bool ag
 static int pass_broker(cel_ctx *ctx, cel_transport *transport, const bridge_config *config, void *arg)
 {
         passing *p = arg;
+
+        if (p->pass->is_last_queue) /* the previous broker has failed after the pass had reached its limit */
+                return 1;
         cel_auto_free count *counts = calloc(config->routes_n, sizeof(*counts));
 
         if (!counts)

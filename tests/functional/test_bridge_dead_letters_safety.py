@@ -456,3 +456,15 @@ def test_a_source_of_unknown_type_is_reported(bus, api, start_bridge, length, is
     assert bridge.drain() == 0
     assert any('BRIDGE-QUEUE-TYPE' in str(line) for line in bridge.log.items()) == is_unknown
     assert ('source queue is unknown' in run_program('bridge', 'doctor', bridge.config_path).stdout) == is_unknown
+
+
+@pytest.mark.parametrize('words', [['dead-letters', 'list'], ['replay', '--dry-run']], ids=' '.join)
+def test_a_limit_holds_if_the_first_of_two_brokers_fails_after_reaching_it(bus, tmp_path, words):
+    other = bus.broker.vhost()
+    prepare(bus, 20, [letter(number) for number in range(5)])  # a command republishes the messages of such a queue
+    prepare(other, 'classic', [letter(number) for number in range(5)])
+    with AmqpProxy(bus.broker.port) as proxy:
+        path = write_config(tmp_path, [bus.url(port=proxy.port), other.url()])
+        proxy.at('client', 'basic.ack', cut_before)
+        lines = run(path, *words, '--limit', 1, status=3)
+    assert sum('idempotency_key' in line for line in lines) == 1
