@@ -15,7 +15,8 @@ static void check_order(unsigned n, const instance *from)
         unsigned before = n - 1;
 
         while (before > 0 &&
-               (sim.events[before].key != sim.events[n].key || sim.events[before].is_unsendable))
+               (sim.events[before].key != sim.events[n].key ||
+                sim.events[before].host != sim.events[n].host || sim.events[before].is_unsendable))
                 before--;
         if (before > 0 && !ledger_has_left(before, 0) && !sim.events[before].was_replayed &&
             !sim.events[n].is_excused)
