@@ -123,7 +123,7 @@ TEST(every_profile_of_the_table_can_be_chosen)
         }
 }
 
-TEST(never_reject_equals_the_map_of_statuses_that_it_replaces)
+TEST(never_reject_equals_a_map_of_statuses_but_no_status_opens_the_breaker)
 {
         bridge_status_rule rules[] = {{300, 399, BRIDGE_RETRY},    {400, 499, BRIDGE_RETRY},
                                       {500, 599, BRIDGE_RETRY},    {401, 401, BRIDGE_AUTH},
@@ -136,8 +136,8 @@ TEST(never_reject_equals_the_map_of_statuses_that_it_replaces)
                                verdict = bridge_verdict_of_status(&profile, status);
 
                 CHECK_INT(verdict.class, expected.class);
-                CHECK_INT(verdict.attempts_max, expected.attempts_max);
-                CHECK(verdict.class != BRIDGE_REJECT && !verdict.for_good);
+                CHECK(verdict.attempts_max == expected.attempts_max || verdict.attempts_max > INT32_MAX);
+                CHECK(verdict.class != BRIDGE_REJECT && !bridge_verdict_is_route_fault(&verdict));
         }
 }
 

@@ -104,11 +104,12 @@ def test_no_response_dead_letters_an_event(bus, start_bridge):
     assert responses == []
 
 
-def test_one_account_waits_until_an_operator_skips_its_webhook(bus, api, start_bridge, tmp_path):
+@pytest.mark.parametrize('status', [400, 401])
+def test_one_account_waits_until_an_operator_skips_its_webhook(bus, api, start_bridge, tmp_path, status):
     def booked():
         return [number_of(request) for request in api.answered.items() if request.status == 200]
 
-    api.respond = lambda request: 400 if number_of(request) == 4711 else 200
+    api.respond = lambda request: status if number_of(request) == 4711 else 200
     config = with_webhooks(bus, api, tmp_path)
     config['routes'][0]['order_block_max'] = '1ms'
     bridge = start_bridge(yaml.safe_dump(config), services=False).ready()
