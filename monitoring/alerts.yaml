@@ -76,7 +76,7 @@ groups:
         expr: |
           sum by (job, route) (increase(celadon_bridge_attempts_failed_total[20m]) and celadon_bridge_concurrency_limit) > 0
           unless on (job, route) increase(celadon_bridge_settled_total{outcome=~"ok|answered|dead"}[20m]) > 0
-          unless on (job, route) celadon_bridge_breaker_state > 0
+          unless on (job, route) (celadon_bridge_breaker_state > 0 and increase(celadon_bridge_attempts_failed_total[20m]) > 0)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -103,8 +103,14 @@ groups:
           runbook_url: file:///usr/share/doc/celadon/manual/TROUBLESHOOTING.md#a-route-is-stalled
 
       # Half-open counts too, so that a probe does not restart the 5 minutes.
+      # A standby has no event to probe with, so its breaker stays open after the active bridge has recovered.
       - alert: CeladonCircuitBreakerOpen
-        expr: celadon_bridge_breaker_state > 0 and increase(celadon_bridge_breaker_open_seconds_total[2m]) > 0
+        expr: |
+          celadon_bridge_breaker_state > 0 and increase(celadon_bridge_breaker_open_seconds_total[2m]) > 0
+          unless (
+            (celadon_bridge_oldest_unsettled_seconds == 0 unless increase(celadon_bridge_attempts_failed_total[2m]) > 0)
+            and on (job, route) celadon_bridge_breaker_state == 0
+          )
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -119,6 +119,32 @@
     oldest_unsettled_seconds{route="r"}: 20x30
     breaker_state{route="r"}: 1x26 2 1 2 1
     breaker_open_seconds_total{route="r"}: 0+55x30
+- name: a standby keeps its open circuit breaker after the active bridge has recovered
+  firing: []
+  series:
+    oldest_unsettled_seconds{route="r"}: 20x10 0x20
+    attempts_failed_total{route="r"}: 0+60x10 600x20
+    breaker_state{route="r"}: 1x30
+    breaker_open_seconds_total{route="r"}: 0+60x30
+    breaker_state{route="r",instance="b"}: 0x30
+- name: a quiet route fails, beside a standby whose circuit breaker has stayed open
+  firing: [CeladonRouteFailing]
+  series:
+    oldest_unsettled_seconds{route="r"}: 0x30
+    attempts_failed_total{route="r"}: 600x30
+    breaker_state{route="r"}: 1x30
+    breaker_open_seconds_total{route="r"}: 0+60x30
+    breaker_state{route="r",instance="b"}: 0x30
+    concurrency_limit{route="r",instance="b"}: 16x30
+    attempts_failed_total{route="r",instance="b"}: 0+1x30
+- name: the active bridge probes with delayed events, beside a standby with a closed circuit breaker
+  firing: [CeladonCircuitBreakerOpen]
+  series:
+    oldest_unsettled_seconds{route="r"}: 0x30
+    attempts_failed_total{route="r"}: 0+6x30
+    breaker_state{route="r"}: 1x30
+    breaker_open_seconds_total{route="r"}: 0+60x30
+    breaker_state{route="r",instance="b"}: 0x30
 - name: an API is back, and its route still ramps up
   firing: []
   series:
