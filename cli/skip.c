@@ -59,7 +59,7 @@ static const char *choose_route(const job *j, const json_t *routes)
         cli_say(&cli_bridge_skip, "%s",
                 listing_n > 1
                         ? "events with this id block several routes: choose a route with --route"
-                        : "no route of this bridge lists a blocking event with this id; another bridge may hold the event");
+                        : "no route of this bridge lists a blocking event with this id; an event blocks after a minute, and another bridge may hold the event");
         return NULL;
 }
 
@@ -137,7 +137,9 @@ static int skip(const cli_verb *verb, int argc, char **argv)
                 return status;
         if (bridge_config_load(j.path, cli_print_config_error, NULL, &j.config) < 0)
                 return CLI_CONFIG;
-        if (j.config->admin.listen) {
+        if (!cli_has_route(verb, j.path, j.config, j.route)) {
+                status = CLI_USAGE;
+        } else if (j.config->admin.listen) {
                 status = cli_main(CLI_STACK_LARGE, skip_event, &j);
         } else {
                 cli_say(verb,

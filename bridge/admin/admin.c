@@ -259,7 +259,7 @@ static void say_skip_result(call *c, int result)
                 [BRIDGE_SKIP_REQUEUED] =
                         "RabbitMQ requeued the event before it was skipped, and another bridge may hold it now: repeat the command",
                 [BRIDGE_SKIP_NOT_BLOCKING] =
-                        "no event with this id blocks the route in this bridge; another bridge may hold the event",
+                        "no event with this id blocks the route in this bridge; an event blocks after a minute, and another bridge may hold the event",
                 [BRIDGE_SKIP_AMBIGUOUS] =
                         "several blocking events have this id, so none was skipped: set \"idempotency_key\" to tell the events apart",
                 [BRIDGE_SKIP_PENDING] =

@@ -203,6 +203,28 @@ def test_a_retried_call_is_maybe_delivered_if_rabbitmq_has_requeued_the_call_mea
         assert bridge.drain() == 0
 
 
+def test_other_keys_are_called_stalled_only_when_the_prefetch_is_full(bus, api, start_bridge):
+    """The prefetch count is 24."""
+    api.respond = lambda request: 200 if request.key == 'other' else 500
+    bridge = start_bridge(config(bus, api, on_block='wait', order_block_max='1ms', concurrency=2, lane_depth=20), services=False).ready()
+    admin = Admin(bridge)
+    for number in range(23):
+        pay(bus, 'a', f'pay-{number}')
+    pay(bus, 'b', 'other')
+    poll(lambda: accepted(api) == ['other'], "the other account's payment")
+    wait_until_blocked(admin)
+    admin.wait_for_note('stalled', present=False)
+    pay(bus, 'a', 'pay-23')
+    admin.wait_for_note('stalled')
+
+
+def test_explain_names_no_age_limit_for_a_route_that_waits(bus, api, tmp_path):
+    (tmp_path / 'bridge.yaml').write_text(config(bus, api, on_block='wait'))
+    (tmp_path / 'event.json').write_text('{"account": "a"}')
+    done = run_program('bridge', 'explain', str(tmp_path / 'bridge.yaml'), str(tmp_path / 'event.json'), '--status', '500')
+    assert 'neither max_attempts nor max_age ends the retries' in done.stdout
+
+
 def test_a_route_reports_that_its_events_wait_for_jq(bus, api, start_bridge, tmp_path):
     worker = tmp_path / 'celadon-jq'
     worker.symlink_to(f'{program()}-jq')
