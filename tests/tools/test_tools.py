@@ -127,19 +127,20 @@ def test_format_names_the_files_that_are_laid_out_otherwise(tree):
 
 
 def test_lint_reads_new_files_again_when_they_change(tree):
-    wrong = {'lib/low/new.c': 'int f(int a);\nint f(int a)\n{\n        if (a);\n        return a;\n}\n', 'tools/new': '#!/bin/sh\nrm $1\n', 'tools/new.py': 'import os\n'}
+    wrong = {'lib/low/new.c': 'int f(int a);\nint f(int a)\n{\n        if (a);\n        return a;\n}\n', 'tools/new': '#!/bin/sh\nrm $1\n', 'tools/new.py': 'import os\n',
+             'tools/folder/moved.py': 'import os\n'}
     for path in ('.clang-tidy', '.flake8'):
         shutil.copy(ROOT / path, tree.root)
     (tree.root / 'build').mkdir()
     copied = [str(path.relative_to(tree.root)) for path in tree.root.glob('tools/**/*')]  # these are read where they come from
     exempt = [*FILES, *copied, 'tools/old.py', 'tools/moved.py', 'tests/released/']
     tree.write('tools/lint-exempt', (ROOT / 'tools/lint-exempt').read_text() + '\n'.join([*exempt, '']))
-    for path in 'tools/old.py', 'tools/folder/moved.py', 'tests/released/other.py':
+    for path in 'tools/old.py', 'tests/released/other.py':
         tree.write(path, 'import os\n')
     for path, text in wrong.items():
         tree.write(path, text)
     output = tree.complaint('check-lint')
-    assert all(path in output for path in wrong) and not any(name in output for name in ('old.py', 'moved.py', 'other.py'))
+    assert all(path in output for path in wrong) and not any(name in output for name in ('old.py', 'other.py'))
     for path in wrong:
         tree.write(path, '')
     assert tree.run('check-lint').returncode == 0
