@@ -10,7 +10,7 @@ from oracle import notification
 from parts import PATIENCE_S, Admin, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route
 from parts.rabbitmq import OWNER, Realm, Vhost
 
-RELEASES = {'0.3': '234d3ecf', '0.4': 'ace671d0', '0.5': '79f5f087'}
+RELEASES = {'0.3': '234d3ecf', '0.4': 'ace671d0', '0.5': '79f5f087', '0.6': 'bc55bd97'}
 
 
 def move_messages(old, new):
@@ -56,7 +56,7 @@ def test_the_bridge_goes_on_when_a_newer_broker_takes_the_place_of_an_old_one(br
 
 @pytest.mark.brokers
 @pytest.mark.long
-@pytest.mark.parametrize('before, after', [('0.5', 'this'), ('0.4', 'this'), ('0.3', 'this'), ('this', '0.5')])
+@pytest.mark.parametrize('before, after', [('0.6', 'this'), ('0.5', 'this'), ('0.4', 'this'), ('0.3', 'this'), ('this', '0.6')])
 def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, start_bridge, before, after):
     """One version fills the source, delay, due, overdue, backlog and dead-letter queues, and the other version empties them."""
     first, second = (program() if version == 'this' else released_program(RELEASES[version]) for version in (before, after))
