@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The goals of the retry policy. tests/README.md lists them. */
+ * The goals of the retry policy. README.md lists them. */
 #ifndef CEL_TESTS_WEATHER_GOALS_H
 #define CEL_TESTS_WEATHER_GOALS_H
 
