@@ -135,12 +135,16 @@ void cli_print_synopsis(FILE *out, const cli_verb *verb, const char *between)
 void cli_print_words(FILE *out, const cli_verb *verb, const cli_layout *layout)
 {
         char left[LEFT_BYTES], right[CLI_SENTENCES_BYTES];
+        const cli_group *group = verb->groups;
 
-        if (verb->verbs)
+        if (verb->verbs && !group)
                 layout->heading(out, "commands");
-        for (const cli_verb *const *v = verb->verbs; v && *v; v++)
+        for (const cli_verb *const *v = verb->verbs; v && *v; v++) {
+                if (group && group->first == *v)
+                        layout->heading(out, group++->heading);
                 if (!(*v)->hidden)
                         layout->row(out, VERB_COLUMN, cli_short_name(*v), (*v)->summary);
+        }
         if (verb->arguments)
                 layout->heading(out, "arguments");
         for (const cli_value *a = verb->arguments; a && a->name; a++) {

@@ -138,6 +138,11 @@ typedef struct cli_example {
 } cli_example;
 
 typedef struct cli_verb cli_verb;
+typedef struct cli_group {
+        const char *heading;
+        const cli_verb *first;
+} cli_group;
+
 struct cli_verb {
         const char *name;           /* with those before it, as in "bridge replay" */
         const char *summary;        /* one line, without a full stop */
@@ -148,6 +153,7 @@ struct cli_verb {
         cli_ends ends;
         const cli_example *examples;  /* they work, for who has a bus configured and a bridge.yaml */
         const cli_verb *const *verbs; /* what may follow its name; NULL: none */
+        const cli_group *groups;      /* headings within `verbs`, up to a row of zeros; NULL: one heading */
         /* Returns what is wrong with all values together, or NULL. May be NULL. */
         const char *(*check)(const void *job);
         /* Returns an exit status; argv[0] is the verb's name. NULL: there are only its own verbs. */
