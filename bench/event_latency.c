@@ -137,7 +137,7 @@ int main(int argc, char **argv)
         }
         pthread_create(&publisher, NULL, publish_all, &r);
         if (fd >= 0)
-                sink_serve(fd, &r.remaining, arrived, &r);
+                sink_serve(fd, &r.remaining, 0, arrived, &r);
         else
                 consume_all(&r);
         pthread_join(publisher, &publishing);

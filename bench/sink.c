@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { REQUEST_BYTES_MAX = 16 * 1024, CONNECTIONS_MAX = 256, EVENTS_MAX = 64, BACKLOG = 256 };
@@ -19,6 +20,7 @@ enum { REQUEST_BYTES_MAX = 16 * 1024, CONNECTIONS_MAX = 256, EVENTS_MAX = 64, BA
 typedef struct connection {
         int fd;
         size_t n;
+        long due_us; /* of the response; 0: no complete request waits */
         char bytes[REQUEST_BYTES_MAX +
                    1]; /* of one request; a client does not send the next before its answer */
 } connection;
@@ -70,21 +72,36 @@ static long event_number(const char *request)
         return strtol(at + strspn(at, "\\\": "), NULL, 16);
 }
 
-static void receive(connection *c, sink_fn on_request, void *arg)
+static long now_us(void)
+{
+        struct timespec t;
+
+        clock_gettime(CLOCK_MONOTONIC, &t);
+        return t.tv_sec * 1000000 + t.tv_nsec / 1000;
+}
+
+/* Returns whether the request is complete. */
+static bool receive(connection *c)
 {
         ssize_t n = recv(c->fd, c->bytes + c->n, REQUEST_BYTES_MAX - c->n, 0);
 
         if (n <= 0) {
                 close(c->fd);
                 c->fd = -1;
-                return;
+                c->due_us = 0;
+                return false;
         }
         c->n += (size_t)n;
         c->bytes[c->n] = '\0';
-        if (!is_whole(c)) {
-                expect(c->n < REQUEST_BYTES_MAX, "a request is too large");
-                return;
-        }
+        if (is_whole(c))
+                return true;
+        expect(c->n < REQUEST_BYTES_MAX, "a request is too large");
+        return false;
+}
+
+static void respond(connection *c, sink_fn on_request, void *arg)
+{
+        c->due_us = 0;
         c->n = 0;
         const char *response =
                 on_request(event_number(c->bytes), arg)
@@ -108,25 +125,46 @@ static void take_connection(int epoll_fd, int listening, connection *connections
                "epoll_ctl");
 }
 
-void sink_serve(int fd, const long *remaining, sink_fn on_request, void *arg)
+/* Returns the milliseconds until the next response is due, or -1 if no request waits. */
+static int respond_if_due(connection *connections, sink_fn on_request, void *arg)
+{
+        long now = now_us(), next_us = 0;
+
+        for (connection *c = connections; c < connections + CONNECTIONS_MAX; c++)
+                if (c->due_us > 0 && c->due_us <= now)
+                        respond(c, on_request, arg);
+                else if (c->due_us > 0 && (next_us == 0 || c->due_us < next_us))
+                        next_us = c->due_us;
+        return next_us > 0 ? (int)((next_us - now + 999) / 1000) : -1;
+}
+
+void sink_serve(int fd, const long *remaining, long delay_ms, sink_fn on_request, void *arg)
 {
         static connection connections[CONNECTIONS_MAX];
         struct epoll_event events[EVENTS_MAX];
-        int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+        int epoll_fd = epoll_create1(EPOLL_CLOEXEC), timeout_ms = -1;
 
         for (int i = 0; i < CONNECTIONS_MAX; i++)
                 connections[i].fd = -1;
         expect(epoll_ctl(epoll_fd, EPOLL_CTL_ADD, fd, &(struct epoll_event){EPOLLIN, {.ptr = NULL}}) == 0,
                "epoll_ctl");
         while (*remaining > 0) {
-                int n = epoll_wait(epoll_fd, events, EVENTS_MAX, -1);
+                int n = epoll_wait(epoll_fd, events, EVENTS_MAX, timeout_ms);
 
                 for (int i = 0; i < n; i++) {
-                        if (events[i].data.ptr)
-                                receive(events[i].data.ptr, on_request, arg);
-                        else
+                        connection *c = events[i].data.ptr;
+
+                        if (!c)
                                 take_connection(epoll_fd, fd, connections);
+                        else if (!receive(c))
+                                continue;
+                        else if (delay_ms > 0)
+                                c->due_us = now_us() + delay_ms * 1000;
+                        else
+                                respond(c, on_request, arg);
                 }
+                if (delay_ms > 0)
+                        timeout_ms = respond_if_due(connections, on_request, arg);
         }
         close(epoll_fd);
 }

@@ -13,7 +13,7 @@ typedef bool (*sink_fn)(long number, void *arg);
 /* Listen on 127.0.0.1 at a port that is free, which is returned. */
 int sink_listen(int *ret_fd);
 
-/* Serve until on_request() has counted `*remaining` down to 0. */
-void sink_serve(int fd, const long *remaining, sink_fn on_request, void *arg);
+/* Serve until on_request() has counted `*remaining` down to 0. on_request() and the response follow a request after `delay_ms`. */
+void sink_serve(int fd, const long *remaining, long delay_ms, sink_fn on_request, void *arg);
 
 #endif

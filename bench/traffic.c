@@ -2,7 +2,7 @@
  *
  * The publisher and the API at the two ends of a bridge, with a ledger of all events. traffic.py runs this program.
  *
- *     traffic URL EXCHANGE KEY notifications|payments BACKLOG SECONDS PER-SECOND FAIL-PERCENT
+ *     traffic URL EXCHANGE KEY notifications|payments BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS
  *
  * 1. Publishes BACKLOG events, prints the API's port, and waits for a line of input.
  * 2. Publishes for SECONDS. With PER-SECOND 0, it keeps BACKLOG events ahead of the API.
@@ -27,7 +27,7 @@ typedef struct traffic {
         amqp_connection_state_t broker;
         const char *exchange, *key;
         events_publish_fn publish;
-        long backlog, fail_percent;
+        long backlog, fail_percent, response_ms;
         double seconds, per_second, begun_s;
         double *published_s, *delays_s; /* by event number; a delay of 0: not accepted yet */
         atomic_long published, accepted;
@@ -150,6 +150,7 @@ static bool read_arguments(traffic *t, char **argv)
         t->seconds = strtod(argv[6], NULL);
         t->per_second = strtod(argv[7], NULL);
         t->fail_percent = strtol(argv[8], NULL, 10);
+        t->response_ms = strtol(argv[9], NULL, 10);
         t->total = t->seconds == 0 ? t->backlog : 0;
         return t->backlog >= 0 && t->backlog < EVENTS_MAX && (t->backlog > 0 || t->per_second > 0);
 }
@@ -160,9 +161,9 @@ int main(int argc, char **argv)
         pthread_t publisher;
         int listener;
 
-        if (argc != 9 || !read_arguments(&t, argv)) {
+        if (argc != 10 || !read_arguments(&t, argv)) {
                 fprintf(stderr,
-                        "usage: %s URL EXCHANGE KEY notifications|payments BACKLOG SECONDS PER-SECOND FAIL-PERCENT\n",
+                        "usage: %s URL EXCHANGE KEY notifications|payments BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS\n",
                         argv[0]);
                 return 2;
         }
@@ -182,7 +183,7 @@ int main(int argc, char **argv)
         t.begun_s = now_s();
         t.is_serving = true;
         pthread_create(&publisher, NULL, run_publisher, &t);
-        sink_serve(listener, &t.is_serving, on_request, &t);
+        sink_serve(listener, &t.is_serving, t.response_ms, on_request, &t);
         pthread_join(publisher, NULL);
         print_ledger(&t);
         while (getchar() != EOF)

@@ -36,8 +36,9 @@ class Traffic(Program):
     """The backlog is in the queue when the constructor returns. answer() starts the publisher and the API."""
 
     def __init__(self, vhost: Vhost, kind: str, backlog: int = 0, seconds: float = 0, per_second: float = 0, fail_percent: int = 0,
-                 queue: str = QUEUE) -> None:
-        super().__init__('traffic', [BUILD / 'bench/traffic', amqp_url(vhost), EXCHANGE, f'{queue}.info', kind, backlog, seconds, per_second, fail_percent])
+                 queue: str = QUEUE, response_ms: int = 0) -> None:
+        super().__init__('traffic', [BUILD / 'bench/traffic', amqp_url(vhost), EXCHANGE, f'{queue}.info', kind, backlog, seconds, per_second, fail_percent,
+                                     response_ms])
         self._patience_s = seconds + LAST_RETRY_S
         self.port = int(self.hear(0, 'its port', LAST_RETRY_S))
         self.url = f'http://127.0.0.1:{self.port}'
