@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A cluster as the manual advises for production: three nodes of the newest RabbitMQ with TLS, and without the user `guest`.
+
+    with Production() as cluster:
+        bus = cluster.vhost()                       # has the checklist's policies
+        url = bus.bridge_url(config['routes'])      # TLS, all nodes, and a user with only the manual's permissions for these routes
+
+The policies and the permissions are read from the manual. The test itself uses `bus` as an administrator.
+"""
+
+import itertools
+import json
+import pathlib
+import re
+import shlex
+
+from . import process, releases
+from .cluster import Cluster, ClusterVhost
+from .notify import PRIORITIES
+from .rabbitmq import PASSWORD
+
+ROOT = pathlib.Path(__file__).parents[3]
+CHECKLIST = ROOT / 'docs/operations/production-checklist.md'
+PERMISSIONS = ROOT / 'docs/guides/configuration.md'
+
+
+def policy_commands(vhost):
+    """The arguments of each `rabbitmqctl set_policy` in the checklist, for this virtual host."""
+    commands = re.findall(r'^rabbitmqctl (set_policy -p )\S+(.*)', CHECKLIST.read_text(encoding='utf-8'), re.MULTILINE)
+    assert commands, f'{CHECKLIST} has no policy'
+    return [shlex.split(head + vhost + tail) for head, tail in commands]
+
+
+def as_list(value):
+    return value if isinstance(value, list) else [value]
+
+
+def _notification_names(settings):
+    topics = as_list(settings.get('topics', settings.get('topic', 'notifications')))
+    queues = [settings['pool']] if 'pool' in settings else [f'{topic}.{priority}' for topic in topics for priority in settings.get('priorities', PRIORITIES)]
+    return {'the queue': queues, 'the exchange': [settings.get('exchange', 'openstack')]}
+
+
+def _rows(route):
+    """Yields the title of each row of the manual's table that applies to a route, with the names for which the row's words stand."""
+    source, target = route['from'], route['to']
+    if 'http' not in source:
+        yield 'every route that consumes', {}
+    for side, section in ('from', source), ('to', target):
+        if 'queue' in section:
+            yield f'`{side}.queue`', {'the queue': as_list(section['queue'])}
+        if 'notifications' in section:
+            yield f'`{side}.notifications`', _notification_names(section['notifications'])
+        if 'rpc' in section:
+            yield f'`{side}.rpc`', {'the exchange': [section['rpc'].get('exchange', 'openstack')], '`TOPIC*`': [section['rpc']['topic'] + '*']}
+    if binding := source.get('binding'):
+        names = {'the queue': [binding['queue']], 'the exchange': [binding['exchange']]}
+        yield '`from.binding`', names
+        if binding.get('declare_exchange'):
+            yield '`from.binding` with `declare_exchange`', names
+    if 'queue' in target and target.get('declare', True):
+        yield '`to.queue` without `declare: false`', {'the queue': [target['queue']]}
+    if 'exchange' in target:
+        yield '`to.exchange`', {'the exchange': [target['exchange']]}
+    if target.get('reply'):
+        yield '`to.reply`', {}
+
+
+def manual_permissions(routes):
+    """The patterns for configure, write and read that the manual's table gives these routes."""
+    section = PERMISSIONS.read_text(encoding='utf-8').partition('### Permissions')[2].partition('\n#')[0]
+    table = {title: cells for title, *cells in (line.strip('| ').split(' | ') for line in section.splitlines() if line.startswith('| '))}
+    allowed = set(), set(), set()
+    for title, names in itertools.chain.from_iterable(map(_rows, routes)):
+        for column, cell in zip(allowed, table[title], strict=True):
+            for word in set(cell.split(', ')) - {'none'}:
+                column.update(names.get(word) or [re.fullmatch('`(.*)`', word)[1]])
+    return ['^(' + '|'.join(re.escape(name).replace(r'\*', '.*') for name in sorted(column)) + ')$' if column else '^$' for column in allowed]
+
+
+def _binaries(*words):
+    return ', '.join(f'<<{json.dumps(word)}>>' for word in words)
+
+
+class Production(Cluster):
+    """`ca_file` verifies every node's `tls_port`, under the host name `localhost`."""
+
+    def __init__(self):
+        super().__init__(version=releases.NEWEST, frugal=True)
+        self.ca_file = pathlib.Path(process.make_folder(), 'ca.pem')
+        self.ca_file.write_text(''.join(pathlib.Path(node.certificates.ca).read_text() for node in self.nodes))
+
+    def __enter__(self):
+        super().__enter__()
+        assert self.nodes[0].evaluate('rabbit_auth_backend_internal:exists(<<"guest">>)') == 'false'
+        return self
+
+    def vhost(self):
+        bus = ProductionVhost(self, super().vhost().name)
+        for command in policy_commands(bus.name):
+            options = dict(re.findall(r'--([\w-]+)[ =](\S+)', ' '.join(command[:-3])))
+            bus.broker.change(f'rabbit_policy:parse_set({_binaries(bus.name, *command[-3:], options["priority"], options["apply-to"], "test")})')
+        return bus
+
+
+class ProductionVhost(ClusterVhost):
+    _users = itertools.count(1)
+
+    def add_bridge_user(self, routes, password=PASSWORD):
+        """Add a user with exactly the manual's permissions for these routes, and return the user's name."""
+        user = f'bridge-{next(self._users)}'
+        self.broker.change(f'rabbit_auth_backend_internal:add_user({_binaries(user, password, "test")})')
+        self.broker.change(f'rabbit_auth_backend_internal:set_permissions({_binaries(user, self.name, *manual_permissions(routes), "test")})')
+        return user
+
+    def bridge_url(self, routes):
+        """The transport URL for a bridge with these routes. Each host has the credentials, as earlier releases require."""
+        user = self.add_bridge_user(routes)
+        hosts = ','.join(f'{user}:{PASSWORD}@localhost:{node.tls_port}' for node in self._cluster.nodes)
+        return f'amqps://{hosts}/{self.name}?ssl_ca_file={self._cluster.ca_file}'
