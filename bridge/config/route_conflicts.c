@@ -147,22 +147,23 @@ static int add_declaration(const char *queue, void *arg)
         return 0;
 }
 
-/* The route `name` declares `queue` without the arguments of a source. `queue` may be NULL. */
+/* The route `name` declares `queue` without arguments, or with those of `quorum`. `queue` may be NULL. */
 static void judge_declaration(const declarations *d, const char *name,
-                              const bridge_transport_config *transport, const char *queue, const char *remedy)
+                              const bridge_transport_config *transport, const char *queue, bool quorum,
+                              const char *remedy)
 {
         for (size_t i = 0; queue && transport && i < transport->brokers_n; i++) {
                 const bridge_route_config *consumer = bridge_names_get(
                         &d->sources, bridge_queue_at_broker(&transport->brokers[i], queue).text);
 
-                if (!consumer)
+                if (!consumer || (quorum && !consumer->from.single_active_consumer))
                         continue;
                 bridge_find(
                         d->findings, BRIDGE_RISK,
                         "route \"%s\" declares queue \"%s\" differently from route \"%s\", which sets \"%s\" "
                         "and cannot start if its declaration comes second: %s",
                         name, queue, consumer->name,
-                        consumer->from.quorum ? "quorum" : "single_active_consumer", remedy);
+                        consumer->from.quorum && !quorum ? "quorum" : "single_active_consumer", remedy);
                 return;
         }
 }
@@ -181,7 +182,7 @@ void bridge_judge_declarations(const bridge_config *config, bridge_findings *fin
         for (size_t i = 0; i < config->entries_n; i++) {
                 const bridge_entry_config *e = &config->entries[i];
 
-                judge_declaration(&d, e->name, e->transport, e->declares ? e->queue : NULL,
+                judge_declaration(&d, e->name, e->transport, e->declares ? e->queue : NULL, e->quorum,
                                   "add \"declare: false\" to the inbound route's \"to\"");
         }
         for (size_t i = 0; i < config->routes_n; i++) {
@@ -190,7 +191,7 @@ void bridge_judge_declarations(const bridge_config *config, bridge_findings *fin
                                         route->dead_letter_copy};
 
                 for (size_t j = 0; j < sizeof(queues) / sizeof(queues[0]); j++)
-                        judge_declaration(&d, route->name, route->from.transport, queues[j], remedy);
+                        judge_declaration(&d, route->name, route->from.transport, queues[j], false, remedy);
         }
         bridge_names_fini(&d.sources, NULL);
 }

@@ -5,15 +5,13 @@
 #ifndef CELADON_BRIDGE_QUEUE_TYPE_H
 #define CELADON_BRIDGE_QUEUE_TYPE_H
 
+#include "base/broker_error.h"
 #include "bridge/config/config.h"
 
 #include <celadon/transport.h>
 
 enum { BRIDGE_DELIVERY_LIMIT_HIGH = 1000000 }; /* no message is requeued this often */
-
-/* RabbitMQ 4 drops a message that a quorum queue has delivered 20 times. There -1 means no limit, but with -1 RabbitMQ 3.10 drops a message
- * at its first requeue. A limit that is never reached works with all versions. */
-enum { BRIDGE_DELIVERY_LIMIT_NONE = 1000000000 };
+enum { BRIDGE_DELIVERY_LIMIT_NONE = CEL__DELIVERY_LIMIT_NONE };
 
 /* The first arguments of a declaration that must not create a queue.
  * Owns:   *ret_arguments is yours.
