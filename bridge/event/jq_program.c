@@ -314,7 +314,7 @@ static int spawn(cel_ctx *ctx, bridge_jq *jq)
 }
 
 /* One that has compiled the program is there, or none. */
-static int start(cel_ctx *ctx, bridge_jq *jq)
+static int start(cel_ctx *ctx, bridge_jq *jq, char why[BRIDGE_JQ_WHY_BYTES])
 {
         cel_auto_free char *answer = NULL;
         size_t n;
@@ -330,10 +330,13 @@ static int start(cel_ctx *ctx, bridge_jq *jq)
         if (r == '=')
                 return 0;
         end_process(jq);
-        return r < 0 ? r
-                     : cel_fail(
-                               ctx, CEL_ESYSTEM,
-                               "celadon-jq failed to compile the jq program, which was valid when the configuration was loaded");
+        if (r == CEL_ECANCELED)
+                return r;
+        snprintf(
+                why, BRIDGE_JQ_WHY_BYTES, "%s",
+                r < 0 ? cel_ctx_error_text(ctx, r)
+                      : "celadon-jq failed to compile the jq program, which was valid when the configuration was loaded");
+        return cel_fail(ctx, CEL_ESYSTEM, "%s", why);
 }
 
 /* What became of an event that has brought the process to its end. */
@@ -348,7 +351,7 @@ static int give_up(int code, size_t bytes_max, char why[BRIDGE_JQ_WHY_BYTES])
                          BRIDGE_JQ_MS_MAX);
                 return CEL_EINVAL;
         case CEL_ETOOBIG:
-                snprintf(why, BRIDGE_JQ_WHY_BYTES, "the jq program's output exceeds %zu bytes", bytes_max);
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, BRIDGE_JQ_OUTPUT_TOO_LARGE, bytes_max);
                 return CEL_EINVAL;
         default:
                 snprintf(why, BRIDGE_JQ_WHY_BYTES,
@@ -388,7 +391,7 @@ static int run_locked(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, s
 
         /* Twice: systemd stops all processes of a service at once, and a kernel without memory ends any. */
         do {
-                int r = start(ctx, jq);
+                int r = start(ctx, jq, why);
 
                 if (r < 0)
                         return r;

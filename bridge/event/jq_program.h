@@ -16,6 +16,8 @@ enum {
         BRIDGE_JQ_WHY_BYTES = 256,
 };
 
+#define BRIDGE_JQ_OUTPUT_TOO_LARGE "the jq program's output exceeds %zu bytes"
+
 /* Can this program be compiled? It is not run.
  * Waits:  blocks, for about a tenth of a second: for reading a configuration.
  * Errors: CEL_EINVAL: it cannot be; CEL_ENOSUPPORT: there is no celadon-jq here; CEL_ESYSTEM: that cannot be run. `why` is the
@@ -39,7 +41,7 @@ bridge_jq *bridge_jq_free(bridge_jq *jq);
  * Owns:   *ret_text, of *ret_n bytes and at most `bytes_max`, is yours; free() it.
  * Waits:  for its turn, and for BRIDGE_JQ_MS_MAX at most for the result.
  * Errors: CEL_EINVAL: it is the event: the program fails with it, takes too long, or gives too much, nothing or more than one value, and
- *         `why` says which; CEL_ECANCELED; what cel_process_spawn() says, and CEL_ESYSTEM: celadon-jq does not start. */
+ *         `why` says which; CEL_ESYSTEM: celadon-jq does not start; CEL_ECANCELED, CEL_ETIMEDOUT, CEL_ENOMEM. */
 int bridge_jq_run(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, size_t bytes_max,
                   char why[BRIDGE_JQ_WHY_BYTES], char **ret_text, size_t *ret_n);
 

@@ -4,6 +4,7 @@
 #ifndef CELADON_BRIDGE_PREPARE_H
 #define CELADON_BRIDGE_PREPARE_H
 
+#include "bridge/event/jq_program.h"
 #include "bridge/request/request.h"
 #include "bridge/verdict/attempts.h"
 
@@ -23,15 +24,13 @@ int bridge_event_key(const bridge_route_config *route, const bridge_event *event
 /* Does the event get a key that is not random? */
 bool bridge_event_has_id(const bridge_route_config *route, const bridge_event *event);
 
-/* Is there more of it than the route takes? If so, attempts->error says it. Both what came and what would be sent count: the one may
- * be compressed, the other may have an envelope. */
-bool bridge_is_too_large(const bridge_route_config *route, const cel_notification *n,
-                         bridge_attempts *attempts);
-
-/* Make the request, of what the route's program has made of the event if it has one. `attempts` gets the event's key.
- * Owns:   *ret_request is yours; it borrows `route`, `event` and `attempts`.
- * Errors: CEL_EINVAL: the event becomes a dead letter for *ret_reason, and attempts->error says why; CEL_ENOMEM. */
-int bridge_prepare(const bridge_route_config *route, const bridge_event *event, bridge_attempts *attempts,
-                   bridge_reason *ret_reason, bridge_request **ret_request);
+/* Build an event's request: check the size, run the jq program, and apply the route's settings. Every kind of event and `explain` use this
+ * function. `attempts` gets the event's key. `jq` runs the route's program; `explain` has neither `ctx` nor `jq`.
+ * Owns:   *ret_request is yours; it borrows `route`, `attempts` and the contents of `event`.
+ * Waits:  for the jq program.
+ * Errors: CEL_EINVAL: the event becomes a dead letter for *ret_reason, and attempts->history.error says why; CEL_EFULL: the route reads a
+ *         body that is too large to parse; CEL_ESYSTEM: celadon-jq does not start; CEL_ECANCELED, CEL_ENOMEM. */
+int bridge_prepare(cel_ctx *ctx, bridge_jq *jq, const bridge_route_config *route, const bridge_event *event,
+                   bridge_attempts *attempts, bridge_reason *ret_reason, bridge_request **ret_request);
 
 #endif

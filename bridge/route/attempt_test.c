@@ -51,7 +51,7 @@ static int call_with(cel_ctx *ctx, world *w, const cel_notification *n)
         cel_auto(bridge_request) *request = NULL;
         bridge_event came = {.notification = n, .route = "a"};
         bridge_reason reason;
-        int r = bridge_prepare(w->route.config, &came, &w->d.attempts, &reason, &request);
+        int r = bridge_prepare(ctx, NULL, w->route.config, &came, &w->d.attempts, &reason, &request);
 
         w->d.route = &w->route;
         w->d.notification = n;

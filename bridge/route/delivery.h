@@ -18,6 +18,11 @@ int bridge_deliver(cel_ctx *ctx, const cel_notification *notification, void *inl
 /* Handle a message that is no notification: it becomes a dead letter. Returns as above. */
 int bridge_deliver_invalid(cel_ctx *ctx, const cel_message *message, int error, const char *why, void *inlet);
 
+/* Set d->request with bridge_prepare(). If celadon-jq does not start, retry until the route stops or the caller's timeout has passed.
+ * Errors: those of bridge_prepare(), except CEL_ESYSTEM. */
+int bridge_make_request(cel_ctx *ctx, bridge_delivery *d, const bridge_event *event,
+                        bridge_reason *ret_reason);
+
 /* --- For fan_out.h, where several routes get an event ------------------------------------------- */
 
 /* Read what a parked event says of its attempts. Returns how long it still has to wait, which is 0 for any other event. */
