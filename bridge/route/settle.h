@@ -3,19 +3,20 @@
  * How an event leaves the bridge. All of it goes through here, so that what is promised can be read, and is checked, at
  * one place:
  *
- *     I1  An event is acknowledged if, and only if, its answer's verdict is OK, or a copy of it is safe in another queue
- *         (parked, diverted or a dead letter), or the route does not match it, or its caller has been told that it failed, or the
- *         API rejects it and the route says in so many words that such an event is discarded. bridge_settle() wants the
- *         proof. Where several routes get it, each of them has one (fan_out.h). On a route with a response queue, the
- *         verdict OK is a proof only when the response is safe in that queue (response_queue.h).
+ *     I1  An event is acknowledged only with a proof, which bridge_settle() requires. The proofs are: the verdict OK; a safe copy in
+ *         another queue (parked, diverted or dead-lettered); no match; an error reply to the caller; `on_reject: discard`; and
+ *         `on_expired: discard`. Each route of a shared source needs its own proof (fan_out.h). On a route with a response queue,
+ *         the verdict OK is a proof only when the response is safe in that queue (response_queue.h).
  *     I2  Nothing is acknowledged because the bridge stops, fails or cannot read it: bridge_give_back().
- *     I3  A copy is safe when the bus has confirmed it and has not returned it: persistent, mandatory, with a publisher
- *         confirm. bridge_publish_copy() is the only one that publishes.
+ *     I3  A copy is safe when the broker has confirmed the persistent, mandatory copy, and has not returned it.
+ *         bridge_publish_copy() publishes the copies of a delivery. due_queue.c and attempt.c call cel_publish() themselves,
+ *         for returning events and for replies.
  *     I4  A copy that is not safe is published again and again by bridge_publish_until_safe(), and the event stays
  *         unacknowledged; those in hand fill up, so intake comes to rest.
  *     I5  An event is settled on the channel that brought it, or not at all: the listener's driver sees to it.
- *     I6  An event is not held unacknowledged beyond hold_max: who would have to wait for longer is parked.
- *     I7  An event is given back only because the bridge stops or cannot hold it, never as a way to try again.
+ *     I6  An event is parked instead of being held beyond hold_max. The exceptions have BRIDGE_HOLD_ALWAYS: ordered events, calls,
+ *         and events that are too large to park.
+ *     I7  An event is requeued only because the bridge stops, cannot hold the event, or has lost its channel. A requeue is never a retry.
  *     I8  What RabbitMQ delivers again is acknowledged unsent only if it surely is an event that was answered well: the listener sees to
  *         it, by lib/intake/deduplicate.c. When in doubt, it is sent again. */
 #ifndef CELADON_BRIDGE_SETTLE_H
