@@ -28,7 +28,8 @@ void bridge_judge_capacity(const bridge_config *config, const bridge_capacity *c
 /* The prefetch count for each of a route's queues that follows from `concurrency` and `lane_depth`. route/prefetch.h has the effective count. */
 unsigned bridge_derive_prefetch(const bridge_route_config *route, unsigned queues_n);
 
-/* Report an ordered route whose transport URL prefetches more events than can wait behind blocked keys. */
+/* Report an ordered route whose transport URL prefetches more events than can wait behind blocked keys, or whose
+ * prefetched events can be reordered at mem_max. */
 void bridge_judge_prefetch(const bridge_route_config *route, bridge_findings *findings);
 
 /* The limit of inbound HTTP connections: the descriptors that outbound routes leave, clamped to

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * When an ordered route closes its channel and consumes again. RabbitMQ then requeues all unacknowledged events in their order, and activates a
- * standby. Each event spends a delivery, so only routes with `delivery_limit: none` resubscribe. */
+ * standby. Each event spends a delivery, so only routes without a delivery limit resubscribe. For memory, which can be often, the
+ * configuration must spell out `delivery_limit: none`. */
 #ifndef CELADON_BRIDGE_RESUBSCRIBE_H
 #define CELADON_BRIDGE_RESUBSCRIBE_H
 

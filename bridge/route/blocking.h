@@ -11,7 +11,7 @@ enum { BRIDGE_BLOCKING_MS = 60 * 1000 }; /* an event that has held up its key fo
 
 /* --- The delivery's side ---------------------------------------------------------------------- */
 
-/* The event is first in its key. Restore its history if this process has had the event before. */
+/* The event is first in its key. Restore its history and the rest of its backoff if this process has had the event before. */
 void bridge_block_begin(bridge_delivery *d, cel_time now);
 
 /* End the event's backoff now. */

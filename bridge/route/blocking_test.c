@@ -121,7 +121,7 @@ TEST(an_ordered_event_outlasts_an_outage_that_is_longer_than_max_age)
         CHECK_INT(seconds_until_dead_letter(unreachable, false), 0);
 }
 
-TEST(a_backoff_that_a_redelivery_cuts_short_adds_only_the_elapsed_time_to_the_age)
+TEST(an_event_keeps_its_backoff_through_a_redelivery_until_a_probe)
 {
         world *w = world_new();
 
@@ -130,6 +130,9 @@ TEST(a_backoff_that_a_redelivery_cuts_short_adds_only_the_elapsed_time_to_the_ag
         w->now = cel_time_add_ms(w->now, 300);
         end_delivery(w);
         begin_delivery(w, payment("pay-1", "{}", true));
+        CHECK_INT(bridge_ms_between(w->now, w->d.wait.not_before), 700);
+        bridge_block_cut_backoff(&w->d, w->now);
+        CHECK_INT(w->d.wait.not_before.ns, w->now.ns);
         CHECK_INT(w->d.attempts.history.age_ms, 300);
         world_free(w);
 }

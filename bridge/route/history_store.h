@@ -33,6 +33,7 @@ typedef struct bridge_stored_history {
         uint64_t lane;                      /* hash of the route's name, the queue and the order key */
         uint64_t content;                   /* hash of the event */
         cel_time expires;
+        cel_time not_before; /* the end of the event's backoff; 0: none */
         bridge_history attempts;
         bridge_block_history block;
 } bridge_stored_history;
