@@ -217,7 +217,7 @@ static int restore(cel_ctx *ctx, void *arg)
 }
 
 /* The broker answers what each channel asked for last. */
-static unsigned answer_all(test_connection *t)
+static unsigned answer_all(test_connection *t, amqp_method_number_t wanted)
 {
         amqp_method_number_t id;
         amqp_pool_t pool;
@@ -229,7 +229,7 @@ static unsigned answer_all(test_connection *t)
         for (; test_connection_next(t, &pool, &number, &id, &method); n++) {
                 expectation *expected = &t->amqp.channels[number]->expected;
 
-                CHECK_INT(id, AMQP_CHANNEL_OPEN_METHOD);
+                CHECK_INT(id, wanted);
                 *expected->met = true;
                 cel__wait_finish(expected->wait, 0);
         }
@@ -254,10 +254,57 @@ TEST(channels_are_restored_side_by_side)
         t.amqp.channels_n = CHANNELS;
         fixture_actor *task = fixture_act(&t.f, FIXTURE_TASK, "restore", restore, &t.amqp);
         fixture_settle(&t.f);
-        CHECK_INT(answer_all(&t), CHANNELS);
+        CHECK_INT(answer_all(&t, AMQP_CHANNEL_OPEN_METHOD), CHANNELS);
         fixture_settle(&t.f);
         CHECK_DONE(task, 0);
         for (unsigned i = 1; i <= CHANNELS; i++)
                 CHECK(cel__amqp_channel_is_settled(&channels[i]));
         test_connection_fini(&t);
+}
+
+/* --- Closing ---------------------------------------------------------------------------------- */
+
+static int close_channel(cel_ctx *ctx, void *channel)
+{
+        return channel_close(ctx, channel);
+}
+
+/* Send `n` acknowledgements, each `gap_ms` before the next step, and close the channel. */
+static void check_close(unsigned n, int64_t gap_ms, int64_t wait_ms)
+{
+        cel__amqp_channel channel;
+        test_connection t;
+
+        test_connection_init(&t);
+        test_channel_init(&t, t.amqp.channels[1] = &channel, 1);
+        for (uint64_t tag = 1; tag <= n; tag++) {
+                CHECK_INT(arrivals_add(&channel.arrivals, tag, -1), 0);
+                arrivals_ack(&channel.arrivals, tag);
+                CHECK_INT(channel_put_acks_locked(&channel), 0);
+                fixture_advance_ms(&t.f, gap_ms);
+        }
+        cel__buf_clear(&t.amqp.out, 0);
+        fixture_actor *task = fixture_act(&t.f, FIXTURE_TASK, "close", close_channel, &channel);
+        fixture_settle(&t.f);
+        fixture_advance_ms(&t.f, 1000); /* the broker is slow to read */
+        if (wait_ms > 0) {
+                CHECK_INT(answer_all(&t, AMQP_BASIC_QOS_METHOD), 1);
+                fixture_settle(&t.f);
+                fixture_advance_ms(&t.f, wait_ms - 1);
+                CHECK_INT(cel__buf_used(&t.amqp.out), 0);
+                fixture_advance_ms(&t.f, 2);
+        }
+        CHECK_INT(answer_all(&t, AMQP_CHANNEL_CLOSE_METHOD), 1);
+        fixture_settle(&t.f);
+        CHECK_DONE(task, 0);
+        arrivals_fini(&channel.arrivals);
+        test_connection_fini(&t);
+}
+
+TEST(a_channel_waits_before_it_closes_only_after_a_burst_of_acknowledgements)
+{
+        check_close(33, 0, 250);
+        check_close(33, 100, 150);
+        check_close(32, 0, 0);
+        check_close(33, 250, 0);
 }
