@@ -48,6 +48,7 @@ static int start_routes(cel_ctx *ctx, void *arg)
                 n += bridge_route_is_open(b->fleet.routes[i]) && !b->fleet.routes[i]->config->flow.paused;
         bridge_watch_enter(&b->watch, BRIDGE_RUNNING);
         cel_info(NULL, "BRIDGE-READY", "%zu route%s consume%s", n, n == 1 ? "" : "s", n == 1 ? "s" : "");
+        bridge_entries_warn_of_classic_queues(ctx, b->entries, &b->fleet);
         return r;
 }
 

@@ -5,6 +5,7 @@
 #define CELADON_BRIDGE_BROKERS_H
 
 #include "bridge/config/config.h"
+#include "bridge/text/findings.h"
 
 #include <celadon/transport.h>
 
@@ -28,5 +29,13 @@ int bridge_each_broker(cel_ctx *ctx, const bridge_config *config, const char *ro
                        int (*fn)(cel_ctx *ctx, cel_transport *transport, const bridge_config *config,
                                  void *arg),
                        void *arg);
+
+/* Log in at each host of a RabbitMQ URL, with one finding for each host.
+ * Owns:   *ret_transport and *ret_url must be NULL. They become the transport and the URL of the first usable host, and are yours even
+ *         after an error. Free the URL with bridge_transport_url_free().
+ * Waits:  at most 10 s for each host.
+ * Errors: CEL_ECONNECT: no host is usable; CEL_ECANCELED; CEL_ENOMEM. */
+int bridge_try_hosts(cel_ctx *ctx, const char *url, bridge_findings *findings, cel_transport **ret_transport,
+                     char **ret_url);
 
 #endif

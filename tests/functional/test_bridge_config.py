@@ -9,6 +9,7 @@ import pytest
 
 from oracle import notification
 from parts import PATIENCE_S, check_config, program, run_program
+from parts.terminal import Terminal
 
 EX_USAGE, EX_CONFIG = 64, 78
 
@@ -168,3 +169,13 @@ def test_explain_says_what_would_be_sent_and_what_would_follow(tmp_path):
     assert done.returncode == 1 and 'event_type is "volume.create.end", the route matches compute.instance.*' in done.stdout
     done = run_program('bridge', 'explain', path, message, '--route', 'instance')
     assert done.returncode == EX_USAGE and 'did you mean "instances"' in done.stderr
+
+
+@pytest.mark.parametrize('command, confirms', [('check', True), ('check --quiet', False), ('check --json', False), ('--check', True)])
+def test_a_valid_configuration_is_confirmed_only_on_a_terminal(tmp_path, command, confirms):
+    path = tmp_path / 'bridge.yaml'
+    path.write_text('transport: rabbit://localhost/\nroutes: [{name: a, from: {queue: a}, to: {url: "http://localhost/"}}]')
+    with Terminal([program(), 'bridge', *command.split(), path], columns=300) as terminal:
+        assert terminal.wait_exit() == 0
+        assert terminal.text() == (f'fine    {path} is valid, with 1 route' if confirms else '')
+    assert run_program('bridge', *command.split(), path).stdout == ''

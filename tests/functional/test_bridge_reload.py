@@ -7,7 +7,10 @@ import threading
 import pytest
 
 from oracle import notification
-from parts import Admin, bridge_config, poll, route, run_program
+from parts import Admin, bridge_config, poll, process, route, run_program
+from parts.admin import value
+from parts.proxy import AmqpProxy
+from parts.waiting import PATIENCE_S
 
 
 def consumers(bus, queue):
@@ -253,3 +256,23 @@ def test_other_files_that_change_all_the_time_do_not_keep_it_from_that(bus, api,
         done.set()
         writer.join()
     assert bridge.drain() == 0
+
+
+@pytest.mark.long  # a reload waits 60 s for the broker
+def test_a_reload_that_the_broker_delays_fails_with_a_reason_and_is_retried(bus, api, start_bridge):
+    """The second of two new routes starts in a helper task, which the deadline cancels."""
+    def config(*names):
+        return bridge_config(bus.url(port=proxy.port), *(route(api.url, name, pool=name) for name in names), admin=admin)
+
+    admin = {'listen': f'127.0.0.1:{process.free_port()}'}
+    with AmqpProxy(bus.broker.port) as proxy:
+        bridge = start_bridge(config('kept')).ready()
+        withheld = proxy.at('client', 'basic.consume', lambda *_: True, times=1000, containing=b'\x06second')
+        bridge.reload(config('kept', 'first', 'second'), expect=None)
+        line = bridge.log.first(lambda line: line.id.startswith('BRIDGE-RELOAD'), seconds=60 + PATIENCE_S)
+        assert line.id == 'BRIDGE-RELOAD-FAILED' and 'route "second": the broker has not responded in time' in line.text
+        metrics = Admin(bridge).metrics()
+        assert value(metrics, 'config_newer_waits') == value(metrics, 'config_reload_failed_total') == 1
+        withheld.cancel()
+        bus.close_connections()
+        assert '2 new' in bridge.wait_log('BRIDGE-RELOADED').text
