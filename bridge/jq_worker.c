@@ -5,11 +5,13 @@
  * it and starts another.
  *
  * Both ways go frames: a byte of the kind, four of the length, most significant first, and the bytes. The first frame that comes is
- * the program, each other one an input; each is answered by one: '=' and what came of it, or '!' and why nothing did. */
+ * the program, each other one an input; each is answered by one: '=' and what came of it, or '!' and why nothing did.
+ * An empty 'M' says that the process has reached its memory limit, and ends. */
 #include "bridge/text/long_integers.h"
 #include "lib/base/utf8.h"
 
 #include <jq.h>
+#include <malloc.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -23,11 +25,29 @@ enum {
         MEMORY_BYTES_MAX = 1024 * 1024 * 1024, /* of addresses: a message of 128 MiB must fit in some forms */
         SECONDS_MAX = 1,                       /* of the processor's time, for one input */
         WHY_BYTES_MAX = 1024,
+        KEPT_INPUT_BYTES_MAX = 256 * 1024, /* after a longer input, free memory is returned to the system */
 };
 
 static void limit(int what, rlim_t most)
 {
         setrlimit(what, &(struct rlimit){.rlim_cur = most, .rlim_max = most});
+}
+
+static void write_frame(char kind, const char *bytes, size_t n)
+{
+        unsigned char head[5] = {(unsigned char)kind, (unsigned char)(n >> 24), (unsigned char)(n >> 16),
+                                 (unsigned char)(n >> 8), (unsigned char)n};
+
+        fwrite(head, 1, sizeof(head), stdout);
+        fwrite(bytes, 1, n, stdout);
+        fflush(stdout);
+}
+
+static _Noreturn void exit_without_memory(void *unused)
+{
+        (void)unused;
+        write_frame('M', "", 0);
+        _Exit(EXIT_FAILURE);
 }
 
 /* The next frame's bytes, with a NUL behind them, which are the caller's; NULL: there is none. */
@@ -46,16 +66,6 @@ static char *read_frame(size_t *ret_n)
         bytes[n] = '\0';
         *ret_n = n;
         return bytes;
-}
-
-static void write_frame(char kind, const char *bytes, size_t n)
-{
-        unsigned char head[5] = {(unsigned char)kind, (unsigned char)(n >> 24), (unsigned char)(n >> 16),
-                                 (unsigned char)(n >> 8), (unsigned char)n};
-
-        fwrite(head, 1, sizeof(head), stdout);
-        fwrite(bytes, 1, n, stdout);
-        fflush(stdout);
 }
 
 static void refuse(const char *why)
@@ -150,7 +160,7 @@ static void write_result(jv result, const char *input, size_t input_n, const bri
         char *restored = integers->n > 0 ? bridge_long_integers_restore(integers, bytes, n, &n) : NULL;
 
         if (integers->n > 0 && !restored)
-                exit(EXIT_FAILURE); /* no memory: whoever started this starts another one */
+                exit_without_memory(NULL);
         if (strstr(bytes, "\xef\xbf\xbd") && !is_utf8(input, input_n))
                 refuse("the body is not UTF-8, and jq would replace the invalid bytes");
         else
@@ -213,7 +223,7 @@ static void run_with_doubles(jq_state *jq, const char *input, size_t n)
         char *hidden = bridge_long_integers_hide(input, n, &integers, &n);
 
         if (!hidden)
-                exit(EXIT_FAILURE);
+                exit_without_memory(NULL);
         run(jq, hidden, n, &integers);
         free(hidden);
         bridge_long_integers_fini(&integers);
@@ -232,6 +242,7 @@ int main(void)
         limit(RLIMIT_CORE, 0);
         if (!jq || !compile(jq))
                 return EXIT_FAILURE;
+        jq_set_nomem_handler(jq, exit_without_memory, NULL);
         bool rounds = rounds_integers();
 
         while ((input = read_frame(&n))) {
@@ -242,6 +253,11 @@ int main(void)
                 else
                         run(jq, input, n, &(bridge_long_integers){0});
                 free(input);
+                if (n >
+                    KEPT_INPUT_BYTES_MAX) { /* otherwise the idle processes of all routes keep their peaks */
+                        jq_start(jq, jv_null(), 0);
+                        malloc_trim(0);
+                }
         }
         jq_teardown(&jq);
         return EXIT_SUCCESS;

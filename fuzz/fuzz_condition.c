@@ -38,7 +38,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 
                 MUST(json_n > 0);
                 r = bridge_condition_holds(c, &(bridge_event){.notification = &event, .route = "r"});
-                MUST(r == 0 || r == 1);
+                MUST(r == 0 || r == 1 || r == CEL_ENOSUPPORT);
         }
         return 0;
 }

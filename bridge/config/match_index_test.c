@@ -197,7 +197,8 @@ typedef struct random_event {
 
 static void make_random_event(fixture_random *random, random_event *e)
 {
-        static const char enclosed[] = "{\"event_type\": \"a.b\", \"a\": 1.5, \"list\": [\"a\"]}";
+        static const char enclosed[] =
+                "{\"oslo.version\": \"2.0\", \"oslo.message\": \"{\\\"a\\\": 1.5, \\\"list\\\": [\\\"a\\\"]}\"}";
 
         json_auto_t *message =
                 json_pack("{s:o, s:[o]}", "a", make_random_json(random), "list", make_random_json(random));
@@ -227,7 +228,7 @@ static void make_random_event(fixture_random *random, random_event *e)
         } else if (kind == 1) { /* a notification in a plain message */
                 e->notification.body = enclosed;
                 e->notification.body_bytes = strlen(enclosed);
-                e->plain.is_notification = true;
+                e->plain.has_envelope = true;
                 e->event.kind = BRIDGE_EVENT_PLAIN;
                 e->event.message = &e->plain;
         }

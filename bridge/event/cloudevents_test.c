@@ -160,12 +160,9 @@ TEST(what_can_be_no_cloudevent_is_refused)
 static int read_structured(const char *body, bridge_cloudevent_in *in)
 {
         cel_message raw = {.content_type = "application/cloudevents+json"};
-        json_t *json = json_loads(body, JSON_ALLOW_NUL, NULL);
-        cel_notification came = {.message = json, .raw = &raw};
-        int r = bridge_cloudevent_read(&came, in);
 
-        json_decref(json);
-        return r;
+        return bridge_cloudevent_read(
+                &(cel_notification){.body = body, .body_bytes = strlen(body), .raw = &raw}, in);
 }
 
 /* Read a binary one with these headers, pairs of names and values. */
@@ -233,6 +230,21 @@ TEST(what_has_not_all_that_it_needs_is_no_cloudevent)
                                   "\"source\": \"s\"}",
                                   &in),
                   0);
+}
+
+TEST(the_last_value_of_a_top_level_member_is_the_attribute)
+{
+        bridge_cloudevent_in in;
+
+        CHECK_INT(
+                read_structured(
+                        "{\"specversion\": \"1.0\", \"type\": \"first\", \"id\": \"1\", \"source\": \"/s\", "
+                        "\"t\\u0079pe\": \"last\", \"data\": {\"type\": \"inner\"}}",
+                        &in),
+                1);
+        CHECK_INT(in.attributes.attributes_n, 4);
+        CHECK_STR(bridge_cloudevent_get(&in.attributes, "ce-type"), "last");
+        bridge_cloudevent_in_fini(&in);
 }
 
 TEST(attributes_that_cannot_be_headers_are_left_out)

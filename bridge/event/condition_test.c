@@ -140,8 +140,6 @@ TEST(conditions_do_not_hold_for_anything_else)
                 "json:/list eq []",
                 "headers.x-tenant exists false",
                 "json:/nul eq a",
-                "json:/nul glob *",
-                "json:/nul regex a",
         };
 
         check_all(texts, sizeof(texts) / sizeof(texts[0]), 0);
@@ -170,6 +168,26 @@ TEST(nobody_knows_what_a_body_that_cannot_be_read_meets)
         CHECK_INT(holds(&w, "json:/n ne 42"), 1);
         CHECK_INT(holds(&w, "json:/n exists false"), 1);
         CHECK_INT(holds(&w, "headers.x-tenant eq blue"), 1);
+        world_fini(&w);
+}
+
+TEST(a_pattern_cannot_be_applied_to_a_value_with_a_nul)
+{
+        static const char *const texts[] = {"json:/nul glob *", "json:/nul regex a"};
+
+        check_all(texts, sizeof(texts) / sizeof(texts[0]), CEL_ENOSUPPORT);
+}
+
+TEST(a_number_beyond_the_range_of_a_double_is_compared)
+{
+        world w;
+
+        world_init(&w);
+        w.notification.event_type = "1e999";
+        CHECK_INT(holds(&w, "event_type gt 100"), 1);
+        CHECK_INT(holds(&w, "event_type lt 100"), 0);
+        w.notification.event_type = "inf";
+        CHECK_INT(holds(&w, "event_type gt 100"), 0);
         world_fini(&w);
 }
 
@@ -248,7 +266,7 @@ static int match_the_worst(cel_ctx *ctx, void *arg)
         CHECK_INT(holds(w, "event_type regex ^((a*)*)*b"), 0);
         CHECK_INT(holds(w, "event_type regex a"), 1);
         value[BRIDGE_REGEX_VALUE_BYTES_MAX] = 'a';
-        CHECK_INT(holds(w, "event_type regex a"), 0); /* longer than what is looked at */
+        CHECK_INT(holds(w, "event_type regex a"), CEL_ENOSUPPORT);
         return 0;
 }
 

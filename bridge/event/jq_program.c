@@ -23,6 +23,9 @@ enum {
         TRY_BYTES_MAX = 128 * 1024 * 1024,
 };
 
+static const char has_exited[] =
+        "celadon-jq exited; it may have exceeded 1 s of CPU time or its memory limit";
+
 struct bridge_jq {
         const char *program;  /* borrowed */
         cel_mutex *mutex;     /* owned; who holds it speaks with the process */
@@ -56,6 +59,14 @@ static void put_head(unsigned char head[HEAD_BYTES], char kind, size_t n)
 static size_t length_of(const unsigned char head[HEAD_BYTES])
 {
         return (size_t)head[1] << 24 | (size_t)head[2] << 16 | (size_t)head[3] << 8 | head[4];
+}
+
+/* The error for a frame that has no result. */
+static int explain_refusal(int kind, const char *text, char why[BRIDGE_JQ_WHY_BYTES])
+{
+        snprintf(why, BRIDGE_JQ_WHY_BYTES, "%.240s",
+                 kind == 'M' ? "the jq program exceeded its memory limit of 1 GiB" : text);
+        return kind == 'M' ? CEL_EFULL : CEL_EINVAL;
 }
 
 /* --- Checking, without a loop ----------------------------------------------------------------- */
@@ -189,12 +200,11 @@ static int try_blocking(const blocking *b, const char *text, size_t n, char why[
         size_t answer_n;
         char kind;
 
-        snprintf(why, BRIDGE_JQ_WHY_BYTES, "the jq program exceeded its time or memory limit");
+        snprintf(why, BRIDGE_JQ_WHY_BYTES, has_exited);
         if (!ask_blocking(b, text, n, &kind, &answer, &answer_n))
                 return CEL_EINVAL;
-        snprintf(why, BRIDGE_JQ_WHY_BYTES, "%.240s", answer);
         if (kind != '=')
-                return CEL_EINVAL;
+                return explain_refusal(kind, answer, why);
         *ret_text = CEL_TAKE(answer);
         *ret_n = answer_n;
         return 0;
@@ -354,8 +364,7 @@ static int give_up(int code, size_t bytes_max, char why[BRIDGE_JQ_WHY_BYTES])
                 snprintf(why, BRIDGE_JQ_WHY_BYTES, BRIDGE_JQ_OUTPUT_TOO_LARGE, bytes_max);
                 return CEL_EINVAL;
         default:
-                snprintf(why, BRIDGE_JQ_WHY_BYTES,
-                         "celadon-jq exited; it may have exceeded 1 s of CPU time or its memory limit");
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, has_exited);
                 return CEL_EINVAL;
         }
 }
@@ -369,7 +378,7 @@ static int ask(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, size_t b
 
         if (r >= 0)
                 r = read_frame(ctx, jq, bytes_max, ret_answer, ret_n);
-        if (r < 0)
+        if (r < 0 || r == 'M')
                 end_process(jq);
         return r;
 }
@@ -399,10 +408,8 @@ static int run_locked(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, s
         } while (has_ended(kind) && ++tries < 2);
         if (kind < 0)
                 return give_up(kind, bytes_max, why);
-        if (kind != '=') {
-                snprintf(why, BRIDGE_JQ_WHY_BYTES, "%.240s", answer);
-                return CEL_EINVAL;
-        }
+        if (kind != '=')
+                return explain_refusal(kind, answer, why);
         *ret_text = CEL_TAKE(answer);
         *ret_n = answer_n;
         return 0;

@@ -27,7 +27,7 @@ int bridge_jq_check(const char *program, char why[BRIDGE_JQ_WHY_BYTES]);
 /* Run a program over one JSON text, without a loop: for tools. NULL: only check it.
  * Owns:   *ret_text, of *ret_n bytes, is yours; free() it.
  * Waits:  blocks, for some seconds at most.
- * Errors: as bridge_jq_check(). */
+ * Errors: as bridge_jq_check(), and CEL_EFULL as bridge_jq_run(). */
 int bridge_jq_try(const char *program, const char *text, size_t n, char why[BRIDGE_JQ_WHY_BYTES],
                   char **ret_text, size_t *ret_n);
 
@@ -41,7 +41,8 @@ bridge_jq *bridge_jq_free(bridge_jq *jq);
  * Owns:   *ret_text, of *ret_n bytes and at most `bytes_max`, is yours; free() it.
  * Waits:  for its turn, and for BRIDGE_JQ_MS_MAX at most for the result.
  * Errors: CEL_EINVAL: it is the event: the program fails with it, takes too long, or gives too much, nothing or more than one value, and
- *         `why` says which; CEL_ESYSTEM: celadon-jq does not start; CEL_ECANCELED, CEL_ETIMEDOUT, CEL_ENOMEM. */
+ *         `why` says which; CEL_EFULL, with `why`: the process has reached its memory limit;
+ *         CEL_ESYSTEM: celadon-jq does not start; CEL_ECANCELED, CEL_ETIMEDOUT, CEL_ENOMEM. */
 int bridge_jq_run(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, size_t bytes_max,
                   char why[BRIDGE_JQ_WHY_BYTES], char **ret_text, size_t *ret_n);
 

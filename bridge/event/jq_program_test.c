@@ -148,9 +148,12 @@ TEST(one_that_wants_all_memory_ends_itself_and_nobody_else)
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
         return; /* it may have all that there is */
 #endif
-        world_init(&w, "if .n then \"0123456789\" | until(false; . + .) else . end");
-        check_refuses(&w, "{\"n\": 1}",
-                      "celadon-jq exited; it may have exceeded 1 s of CPU time or its memory limit");
+        world_init(&w, "if .n then [] | .[100000000] = 1 else . end");
+        cel_task *task = begin(&w, "{\"n\": 1}");
+
+        fixture_wait(&w.f, task);
+        CHECK_RESULT(task, CEL_EFULL);
+        CHECK_STR(w.why, "the jq program exceeded its memory limit of 1 GiB");
         check_gives(&w, "{}", "{}");
         world_fini(&w);
 }

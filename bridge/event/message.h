@@ -19,16 +19,15 @@
 
 enum { BRIDGE_MESSAGE_WHY_BYTES = 256, BRIDGE_MESSAGE_FIELDS_MAX = 5 };
 
-/* A notification of oslo.messaging in a queue that is read as any other: a plain message, mostly an envelope with the notification as a text.
- * The notification's fields count all the same, or else no condition would ever hold for them. */
+/* The JSON of a notification that a plain message has in oslo.messaging's envelope. JSON pointers find its values too. */
 typedef struct bridge_enclosed {
-        cel_message message;               /* what `decoded` borrows, so do not copy the struct */
-        cel_decoded_notification *decoded; /* owned; NULL: the message is none, or larger than any */
-        bridge_text items;                 /* owned; of its JSON */
+        char *text; /* owned; NULL: not read yet */
+        size_t n;
+        bridge_text items; /* owned; the index of `text` */
 } bridge_enclosed;
 
-/* Read the notification that a plain message is.
- * Owns:   what is in `enclosed` is yours; bridge_enclosed_fini() it before `came` goes.
+/* Unwrap the notification of a message with `has_envelope`.
+ * Owns:   the contents of `enclosed` are yours; free them with bridge_enclosed_fini().
  * Errors: CEL_ENOMEM. */
 int bridge_enclosed_read(const cel_notification *came, bridge_enclosed *enclosed);
 void bridge_enclosed_fini(bridge_enclosed *enclosed);
@@ -38,7 +37,7 @@ typedef struct bridge_message {
         char timestamp[40];
         bool is_cloudevent;
         bridge_cloudevent_in cloudevent;         /* if it is one */
-        bool is_notification;                    /* of oslo.messaging, see above */
+        bool has_envelope;                       /* it is a notification in the envelope of oslo.messaging */
         char *fields[BRIDGE_MESSAGE_FIELDS_MAX]; /* owned; what `form` has of it */
 } bridge_message;
 
@@ -48,12 +47,12 @@ typedef struct bridge_message {
 int bridge_message_init(bridge_message *message, const cel_notification *came);
 void bridge_message_fini(bridge_message *message);
 
-/* Why nobody knows whether a route matches an event whose body cannot be read: a sentence. */
-void bridge_explain_unreadable(const cel_notification *n, char why[BRIDGE_MESSAGE_WHY_BYTES]);
+/* Does this result of a condition mean that the event is unreadable? Then `why` gets the reason, without any value of the event. */
+bool bridge_explain_unreadable(const cel_notification *n, int error, char why[BRIDGE_MESSAGE_WHY_BYTES]);
 
 /* Get an event of any source for a program that works on JSON: its JSON, or a JSON string of the text that it is.
  * Owns:   *ret_json is borrowed, from the event or from `room`, which is yours.
- * Errors: CEL_EDECODE: it has no text: the notification's `unreadable` says why; CEL_ENOMEM. */
+ * Errors: CEL_EDECODE: it has no text: the notification's `unreadable` says why; CEL_EFULL: a plain message is too large to parse; CEL_ENOMEM. */
 int bridge_event_json(const bridge_event *event, bridge_text *room, const char **ret_json, size_t *ret_n);
 
 #endif

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/text/pointer.h"
 
+#include "bridge/text/json.h"
+
 #include <celadon/error.h>
 #include <stdlib.h>
 #include <string.h>
@@ -172,13 +174,57 @@ static uint32_t find_in_array(const item *all, const item *array, const char *to
         return found;
 }
 
+/* Narrow the JSON text at *text to the member or array element that `token` names. Returns false if there is none. */
+static bool descend(const char *token, const char **text, size_t *n)
+{
+        cel__json_reader reader;
+        size_t index;
+
+        cel__json_reader_init(&reader, *text, *n, CEL__JSON_OUTLINE, 1);
+        if (!cel__json_next(&reader) || reader.value.kind != CEL__JSON_ARRAY)
+                return bridge_member_find(*text, *n, token, text, n);
+        if (!bridge_pointer_index(token, &index))
+                return false;
+        do {
+                if (!cel__json_next(&reader) || reader.value.kind == CEL__JSON_END)
+                        return false;
+        } while (index-- > 0);
+        *text = reader.value.begin;
+        *n = cel__json_bytes(&reader.value);
+        return true;
+}
+
+bool bridge_pointer_narrow(const bridge_pointer *pointer, const char **text, size_t *n)
+{
+        bool found = *n > 0;
+
+        for (size_t i = 0; found && i < pointer->tokens_n; i++)
+                found = descend(pointer->tokens[i], text, n);
+        return found;
+}
+
+static int find_without_index(const bridge_pointer *pointer, const char *text, size_t n, cel__json *ret_found)
+{
+        cel__json_reader reader;
+
+        if (!bridge_pointer_narrow(pointer, &text, &n))
+                return 0;
+        cel__json_reader_init(&reader, text, n, CEL__JSON_PYTHON, BRIDGE_POINTER_DEPTH_MAX);
+        if (cel__json_next(&reader))
+                *ret_found = (cel__json){reader.value.kind, reader.value.has_escapes, reader.value.begin,
+                                         reader.is_open ? text + n : reader.value.end};
+        return reader.error == CEL_ENOMEM ? CEL_ENOMEM : 0;
+}
+
 int bridge_pointer_find(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,
                         cel__json *ret_found)
 {
+        *ret_found = (cel__json){CEL__JSON_NONE};
+        if (!items)
+                return find_without_index(pointer, text, n, ret_found);
         int r = items->n > 0 ? 0 : list_items(text, n, items);
         const item *all = (const item *)items->bytes, *at = all;
 
-        *ret_found = (cel__json){CEL__JSON_NONE};
         for (size_t i = 0; i < pointer->tokens_n && at; i++) {
                 int64_t found = at->kind == CEL__JSON_OBJECT ? find_member(text, all, at, pointer->tokens[i])
                                                              : find_in_array(all, at, pointer->tokens[i]);

@@ -27,10 +27,14 @@ void bridge_pointer_fini(bridge_pointer *pointer);
 
 /* Find the slice that it points to in the `n` bytes of `text`, which are JSON as Python writes it; NONE: there is nothing, or it is no JSON.
  * `items` is empty, or has the text's items from an earlier call: so a text is read once, however many pointers look into it.
+ * With NULL for `items`, the text must be valid JSON, and the search needs no memory.
  * Owns:   what is in `items` is yours; free it with bridge_text_fini().
  * Errors: CEL_ENOMEM. */
 int bridge_pointer_find(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,
                         cel__json *ret_found);
+
+/* Narrow the JSON text at *text to the value at `pointer`, without an index. Returns false if there is no such value. */
+bool bridge_pointer_narrow(const bridge_pointer *pointer, const char **text, size_t *n);
 
 /* The index that a token is in an array: digits without a leading zero. Returns false if it is none. */
 bool bridge_pointer_index(const char *token, size_t *ret_index);

@@ -11,7 +11,7 @@ static const char document[] = "{\"foo\": [\"bar\", \"baz\"], \"\": 0, \"a/b\": 
                                "\"g|h\": 4, \"i\\\\j\": 5, "
                                "\"k\\\"l\": 6, \" \": 7, \"m~n\": 8}";
 
-/* The pointer finds this slice of the text, or "", also when the text has been read before. */
+/* The pointer finds this slice of the text, or "", also when the text has been read before, and without an index if the text is JSON. */
 static void check_found(const char *text, const char *written, const char *expected)
 {
         bridge_text items = {0};
@@ -20,8 +20,9 @@ static void check_found(const char *text, const char *written, const char *expec
         cel__json found;
 
         CHECK_INT(bridge_pointer_parse(written, strlen(written), &pointer, &why), 0);
-        for (unsigned i = 0; i < 2; i++) {
-                CHECK_INT(bridge_pointer_find(&pointer, text, strlen(text), &items, &found), 0);
+        for (unsigned i = 0; i < 2 + (items.n > 0); i++) {
+                CHECK_INT(bridge_pointer_find(&pointer, text, strlen(text), i < 2 ? &items : NULL, &found),
+                          0);
                 cel_auto_free char *slice = found.kind ? strndup(found.begin, cel__json_bytes(&found))
                                                        : strdup("");
                 CHECK_STR(slice, expected);
