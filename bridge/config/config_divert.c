@@ -54,8 +54,8 @@ static int add_own_queues(bridge_names *own, const bridge_route_config *route)
         return 0;
 }
 
-static void refuse_own_queues(bridge_decoder *d, const bridge_names *own, const char *park_prefix,
-                              const bridge_route_config *route)
+static void check_entries(bridge_decoder *d, const bridge_names *own, const char *park_prefix,
+                          const bridge_route_config *route)
 {
         const bridge_transport_config *transport = route->from.transport;
 
@@ -71,6 +71,11 @@ static void refuse_own_queues(bridge_decoder *d, const bridge_names *own, const 
                                 d->report, diversion->line, diversion->column,
                                 "\"divert\" names %s, which is a dead-letter, delay, backlog or response queue of the bridge; choose another queue",
                                 bridge_quote_openly(diversion->queue).text);
+                if (!bridge_template_can_produce(route->flow.order_key, diversion->key))
+                        bridge_warn_node(
+                                d, &(bridge_yaml_node){.line = diversion->line},
+                                "\"order_key\" never produces the \"divert\" key %s, so no event is diverted; copy the key from celadon top",
+                                bridge_quote_openly(diversion->key).text);
         }
 }
 
@@ -177,7 +182,7 @@ void bridge_check_diversions(bridge_decoder *d, const bridge_config *config)
                         r = add_own_queues(&own, config->routes[i]);
         }
         for (size_t i = first; i < config->routes_n && r >= 0; i++)
-                refuse_own_queues(d, &own, bridge_park_name(&config->park, "").text, config->routes[i]);
+                check_entries(d, &own, bridge_park_name(&config->park, "").text, config->routes[i]);
         for (size_t i = first; i < config->routes_n && r >= 0; i++)
                 for (vertex *v = &vertices[i]; v;)
                         v = follow_diversion(d, v);

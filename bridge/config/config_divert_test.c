@@ -44,6 +44,18 @@ TEST(divert_maps_order_keys_to_queues)
         check_routes(ROUTE("a", "order: queue, divert: {x: b}"), "requires \"order: key\"");
 }
 
+TEST(a_key_that_order_key_never_produces_causes_a_warning)
+{
+#define KEYED(template, key) \
+        ROUTE("a", "order: key, order_key: '" template "', divert: {" key ": b}") ROUTE("b", "order: queue")
+        check_routes(KEYED("eu/{json:/a}/{json:/b|lower}.", "eu/A/B/c."), "fine");
+        check_routes(KEYED("{json:/k|lower|default:\"X\"}", "X"), "fine");
+        check_routes(KEYED("eu/{json:/k}", "acme"), "never produces");
+        check_routes(KEYED("{json:/a}/{json:/b}", "acme"), "never produces");
+        check_routes(KEYED("{json:/k|lower|required}", "Acme"), "never produces");
+        check_routes(KEYED("{json:/k|url}", "a b"), "never produces");
+}
+
 TEST(a_loop_of_diversions_is_refused)
 {
         check_routes(ROUTE("a", DIVERT("{x: a}")), "loop");
