@@ -52,7 +52,7 @@ TEST(a_sound_queue_is_no_finding)
                         3, &t),
                   0);
         CHECK_INT(judge(&(bridge_queue_use){.name = "d", .held = true},
-                        "{\"type\": \"classic\", \"durable\": true, \"consumers\": 0, \"messages\": 9}", 4,
+                        "{\"type\": \"classic\", \"durable\": true, \"consumers\": 0, \"messages\": 0}", 4,
                         &t),
                   0);
         CHECK_STR(t.lines, "");

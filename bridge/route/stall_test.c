@@ -95,6 +95,18 @@ TEST(a_stopped_route_is_stalled_unless_it_is_paused_or_has_one_key)
         free(w);
 }
 
+TEST(a_healthy_key_is_dominant_only_in_a_full_window)
+{
+        world *w = world_new();
+
+        receive_key(w, 10, BLOCKED);
+        receive_key(w, 60, HEALTHY);
+        CHECK(!bridge_find_dominant_key(&w->route).first);
+        receive_key(w, 25, HEALTHY);
+        CHECK(bridge_find_dominant_key(&w->route).first == &w->events[10]);
+        free(w);
+}
+
 TEST(the_keys_with_the_most_waiting_events_come_first)
 {
         world *w = world_new();
