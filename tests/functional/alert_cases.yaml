@@ -259,3 +259,95 @@
 - name: a reload has waited briefly for a secret
   firing: []
   series: {config_newer_waits: 0x25 1x5}
+
+- name: the burst of a healthy key has filled the prefetch of a strict route for three minutes
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    queue_consumers{queue="q",use="source"}: 1x30
+    queue_messages{queue="q",use="source"}: 0x26 900x3
+- name: a short burst fills the prefetch of a strict route
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    queue_consumers{queue="q",use="source"}: 1x30
+    queue_messages{queue="q",use="source"}: 0x27 900x2
+    held{route="r"}: 5000x30
+- name: a backlog waits in the own queue of a blocked account
+  firing: []
+  series:
+    strict_info{route="r",order="queue",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_consumers{queue="q",use="source"}: 1x30
+    queue_messages{queue="q",use="source"}: 0x20 900x9
+    held{route="r"}: 16x30
+- name: a strict route with order by queue has no consumer, so the sample is omitted
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="queue",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_messages{queue="q",use="source"}: 0x25 900x4
+- name: a rolling restart leaves a strict route without a consumer for a moment
+  firing: []
+  series:
+    strict_info{route="r",order="queue",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_messages{queue="q",use="source"}: 0x20 900x9
+    queue_consumers{queue="q",use="source"}: 1x28 0 0
+- name: a strict route is paused with a few prefetched events
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="queue",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_consumers{queue="q",use="source"}: 1x30
+    paused{route="r"}: 0x25 1x4
+    held{route="r"}: 3x30
+- name: a standby of a strict route is paused
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_consumers{queue="q",use="source"}: 1x30
+    paused{route="r"}: 0x25 1x4
+    held{route="r"}: 0x30
+- name: the route of a divert queue is missing
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    divert_info{route="r",queue="d"}: 1x30
+    queue_messages{queue="d",use="divert"}: 0x25 5x4
+    queue_consumers{queue="d",use="divert"}: 0x30
+- name: one account of a quiet strict route is blocked
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    held{route="r"}: 0x20 7x9
+    order_blocked_events{route="r"}: 0x21 7x8
+- name: a strict route holds events of healthy keys, and has delivered none for four minutes
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    held{route="r"}: 0x20 7x9
+    inflight{route="r"}: 0x20 1x9
+    order_blocked_events{route="r"}: 0x21 7x8
+    settled_total{route="r",outcome="ok"}: 0+600x26 15600x3
+- name: a strict route has a dead letter from before the first scrape
+  firing: [CeladonStrictDeadLetter]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_messages{queue="dead",use="dead_letter"}: _x29 1x1
+- name: another consumer has taken the dead letter of a strict route
+  firing: [CeladonStrictDeadLetter, CeladonDeadLettersGrowing]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    settled_total{route="r",outcome="dead"}: 0x29 1

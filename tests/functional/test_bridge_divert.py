@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`divert`, with the routes and the procedure of docs/guides/payments.md."""
+"""`divert`, with the routes and the procedure of docs/guides/diverting-an-account.md."""
 
 import json
 import time
@@ -139,7 +139,7 @@ def test_a_paused_route_moves_no_event(bus, api, start_bridge):
 
 def test_a_skipped_payment_of_the_second_route_is_replayed_to_that_route(bus, api, start_bridge):
     api.respond = lambda request: 422
-    bridge = start_bridge(diverting(bus, api).replace('order_block_max: 1m', 'order_block_max: 1ms'), services=False).ready()
+    bridge = start_bridge(diverting(bus, api).replace('  strict:', '  order_block_max: 1ms\n  strict:'), services=False).ready()
     Payments(bus).send([FROZEN], 1000)
     address = Admin(bridge).address.removeprefix('http://')
     poll(lambda: run_program('bridge', 'skip', '--admin', address, f'{FROZEN}-1').returncode == 0, 'the skip')
@@ -176,7 +176,7 @@ def test_a_reload_that_leaves_an_empty_queue_is_not_reported(bus, api, start_bri
 
 def test_notes_warn_of_a_gap_and_suggest_divert_only_for_an_order_key(bus, api, start_bridge):
     api.respond = lambda request: 422
-    bridge = start_bridge(diverting(bus, api).replace('order_block_max: 1m', 'order_block_max: 1ms'), services=False).ready()
+    bridge = start_bridge(diverting(bus, api).replace('  strict:', '  order_block_max: 1ms\n  strict:'), services=False).ready()
     Payments(bus).send([FROZEN, 'second'], 1000)
     notes = Admin(bridge).wait_for('/readyz', lambda response: response.text.count('leaving a gap') == 2).json()['notes']
     assert [note.split()[1] for note in notes if '"divert"' in note] == ['payments']

@@ -82,7 +82,9 @@ def test_every_query_runs_in_a_prometheus_that_scrapes_a_bridge(tmp_path, api, a
                  to={'url': 'https://127.0.0.1:1/', 'tls': {'client_certificate': certificate, 'client_key': key}})
     waiting = route(api.url, 'waiting', match=None, **{'from': {'queue': 'missing'}})
     api.respond = lambda request: 422 if request.key == 'id-0' else 200
-    bridge, client = ask(bus.url(), ORDERS, route(api.url), down, waiting, admin={'listen': '127.0.0.1:0'})
+    strict = {'name': 'strict', 'from': {'binding': {'exchange': 'shop', 'queue': 'strict', 'declare_exchange': True}}, 'to': {'url': api.url},
+              'order': 'queue', 'strict': True, 'delivery_limit': 'none'}
+    bridge, client = ask(bus.url(), ORDERS, route(api.url), down, waiting, strict, admin={'listen': '127.0.0.1:0'})
     admin = Admin(bridge.ready())
 
     with prometheus(tmp_path, admin.address.removeprefix('http://')) as query:

@@ -17,7 +17,7 @@ from parts import Admin, Client, documented_config, poll, process, run_program
 from parts.faults import FaultServer, Over
 
 PAGE = 'docs/guides/payments.md'
-BLOCKS = re.findall(r'```yaml\n(.*?)```', (Path(__file__).parents[2] / PAGE).read_text(), re.DOTALL)
+WEBHOOKS = re.search(r'## Signed webhooks.*?```yaml\n(.*?)```', (Path(__file__).parents[2] / PAGE).read_text(), re.DOTALL)[1]
 SECRET = b'secret' * 4
 DEAD = 'celadon.dead.payments'
 QUICK = '    backoff: {base: 1ms, cap: 1ms}\n    breaker: {open: 50ms, cap: 50ms}\n'
@@ -30,7 +30,7 @@ def recipe(bus, server):
 def with_webhooks(bus, server, tmp_path):
     """The page's two blocks as one configuration."""
     (tmp_path / 'webhooks').write_text(f'whsec_{base64.b64encode(SECRET).decode()}')
-    config, more = yaml.safe_load(recipe(bus, server)), yaml.safe_load(BLOCKS[1].replace('/etc/celadon', str(tmp_path)))
+    config, more = yaml.safe_load(recipe(bus, server)), yaml.safe_load(WEBHOOKS.replace('/etc/celadon', str(tmp_path)))
     config['routes'] += more.pop('routes')
     return config | more | {'transport': bus.url(), 'http': {'listen': f'127.0.0.1:{process.free_port()}'}}
 
@@ -130,8 +130,8 @@ def test_the_recipe_of_version_0_4_still_stops_at_a_blocking_event(bus, start_br
     statuses = '{3xx: retry, 4xx: retry, 5xx: retry, 401: auth, 429: throttle, 502: throttle, 503: throttle, 504: throttle}'
     skip = 'match: ["message_id ne pay-4711"]\non_unmatched: dead_letter'
     with FaultServer(answering(lambda number: 400 if number == 4711 else 200)) as server:
-        config = recipe(bus, server).replace('order_block_max: 1m', 'order_block_max: 1ms')
-        config = config.replace('profile: never-reject', f'status: {statuses}').replace('on_block: wait', 'on_block: stop')
+        config = recipe(bus, server).replace('queue: payments', 'queue: payments, quorum: true, single_active_consumer: true')
+        config = config.replace('strict: true', f'status: {statuses}\n    on_block: stop\n    order_block_max: 1ms')
         bridge = start_bridge(config, services=False).ready()
         pay(bus, 'blocked', 4710, 4711, 4712, 4713)
         bridge.wait_log('BRIDGE-ORDER-STOP')
@@ -158,8 +158,8 @@ def test_an_event_without_an_account_is_dead_lettered_and_not_sent(bus, start_br
 def test_lowering_concurrency_during_an_outage_keeps_the_order(bus, start_bridge):
     down = [True]
     with FaultServer(answering(lambda _: 502 if down else 200)) as server:
-        config = recipe(bus, server).replace('prefetch: 5000', 'prefetch: 132')
-        lower = config + '    concurrency: 4\n'
+        config = recipe(bus, server) + '    prefetch: 132\n'
+        lower = config.replace('concurrency: 128', 'concurrency: 4')
         bridge = start_bridge(config, services=False).ready()
         pay(bus, 'one', *range(140))
         poll(lambda: ready_in(bus) == 140 - 132, 'a full prefetch')

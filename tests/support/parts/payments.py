@@ -12,6 +12,7 @@ import re
 import threading
 import time
 
+import amqp
 import yaml
 
 from .admin import Admin
@@ -19,19 +20,29 @@ from .bridge import documented_config
 from .waiting import PATIENCE_S, poll
 
 PAGE = 'docs/guides/payments.md'
-TEXT = (pathlib.Path(__file__).parents[3] / PAGE).read_text(encoding='utf-8')
-DIVERT = yaml.safe_load(re.search(r'`(divert: \{.*?\})`', TEXT)[1])['divert']
+TEXT, DIVERT_TEXT = ((pathlib.Path(__file__).parents[3] / page).read_text(encoding='utf-8') for page in (PAGE, 'docs/guides/diverting-an-account.md'))
+DIVERT = yaml.safe_load(re.search(r'`(divert: \{.*?\})`', DIVERT_TEXT)[1])['divert']
 (FROZEN, DIVERT_QUEUE), = DIVERT.items()
 SMALL_ACCOUNTS = [f'shop{number}' for number in range(100)]
-PERCENT = {FROZEN: 25, 'second': 15, 'third': 10, **dict.fromkeys(SMALL_ACCOUNTS, 0.5)}
+BIG = 'globex'
+PERCENT = {FROZEN: 25, 'second': 15, 'third': 5, BIG: 5, **dict.fromkeys(SMALL_ACCOUNTS, 0.5)}
 COUNTS_AGE_S = 10  # the page's limit for the age of a quorum queue's counts
 
 
+def _first_route(text, api_url):
+    block = re.search(r'```yaml\n(.*?)```', text, re.DOTALL)[1]
+    return yaml.safe_load(block.replace('https://api.example.com', api_url))['routes'][0]
+
+
+def big_route(api_url):
+    """The route of the account BIG, which has its own queue."""
+    return _first_route(TEXT.partition('## Big accounts')[2], api_url)
+
+
 def recipe(url, api_url):
-    """The page's first route, and the route of the diverted account. Only the addresses differ from the page."""
+    """The page's first route, and the route of the diverted account. Only the addresses differ from the pages."""
     config = yaml.safe_load(documented_config(PAGE, url, api_url))
-    block = re.search(r'## Diverting an account.*?```yaml\n(.*?)```', TEXT, re.DOTALL)[1]
-    config['routes'] += yaml.safe_load(block.replace('https://api.example.com', api_url))['routes']
+    config['routes'].append(_first_route(DIVERT_TEXT, api_url))
     config['admin']['listen'] = '127.0.0.1:0'
     return config
 
@@ -40,39 +51,48 @@ class Payments:
     """A payment's id is ACCOUNT-N, where N counts the account's payments from 1."""
 
     def __init__(self, bus):
-        self._bus = bus
+        self.bus = bus  # of the next sender
+        self.routing_keys = {}  # by account, for the accounts that have their own queue
         self._sending = {account: threading.Lock() for account in PERCENT}
         self._booking = threading.Lock()
         self.sent = collections.Counter()  # the last N of each account
         self.booked = collections.Counter()  # likewise
         self.sent_at, self.booked_at = {}, {}  # by id
         self.refused = set()  # the accounts and ids for which the API returns 422
+        self.limited = {}  # the Retry-After of each account for which the API returns 429
+        self.delays = {}  # by account: the seconds before the API handles a request
+        self.hanging = set()  # the accounts whose requests get no response
         self.skipped = set()  # ids
         self.faults = []
         self.duplicates = 0
 
-    def _send(self, send, account, is_poison=False):
+    def _send(self, channel, account, is_poison=False):
         with self._sending[account]:
             number = self.sent[account] + 1
             name = f'{account}-{number}'
             if is_poison:
                 self.refused.add(name)
             self.sent_at[name] = time.monotonic()
-            send(name, json.dumps({'account': account, 'number': number}))
+            message = amqp.Message(json.dumps({'account': account, 'number': number}), content_type='application/json', delivery_mode=2, message_id=name)
+            channel.basic_publish_confirm(message, exchange='amq.topic', routing_key=self.routing_keys.get(account, 'payment.made'))
             self.sent[account] = number
         return name
 
     def send(self, accounts, per_second):
         """Publish a payment for each item of `accounts`, with publisher confirms."""
-        with self._bus.sender('amq.topic', 'payment.made') as send:
+        with self.bus.channel() as channel:
             for account in accounts:
                 next_at = time.monotonic() + 1 / per_second
-                self._send(send, account)
+                self._send(channel, account)
                 time.sleep(max(0, next_at - time.monotonic()))
 
     def send_poison(self, account):
-        with self._bus.sender('amq.topic', 'payment.made') as send:
-            return self._send(send, account, is_poison=True)
+        with self.bus.channel() as channel:
+            return self._send(channel, account, is_poison=True)
+
+    def holding(self, account):
+        """For a `with`, during which the account's sender waits."""
+        return self._sending[account]
 
     @contextlib.contextmanager
     def traffic(self, per_second):
@@ -90,8 +110,17 @@ class Payments:
         """The API, for a FaultServer."""
         while True:
             request = visit.read()
+            payment = json.loads(request.body)
+            account = payment['account']
+            if account in self.hanging:
+                visit.await_leave()
+                return
+            visit.pause(self.delays.get(account, 0))
+            if seconds := self.limited.get(account):
+                visit.answer(request, 429, f'Retry-After: {seconds}\r\n')
+                continue
             with self._booking:
-                status = self._book(request.key, **json.loads(request.body))
+                status = self._book(request.key, **payment)
             visit.answer(request, status)
 
     def _book(self, key, account, number):
@@ -123,8 +152,8 @@ class Payments:
 class Replicas:
     """An active bridge and a standby. `after_step(number)` runs whenever the procedure has reloaded that bridge."""
 
-    def __init__(self, bus, config, start_bridge):
-        self._bus, self._start_bridge, self._recipe = bus, start_bridge, config
+    def __init__(self, bus, config, start_bridge, more_routes=()):
+        self._bus, self._start_bridge, self._recipe, self._more_routes = bus, start_bridge, config, more_routes
         self._texts = [self._config(has_second_route=False)] * 2
         self.bridges = [start_bridge(text).ready() for text in self._texts]
         self.after_step = lambda number: None
@@ -132,10 +161,10 @@ class Replicas:
     def _config(self, has_second_route, **settings):
         config = copy.deepcopy(self._recipe)
         config['routes'][0].update(settings)
-        del config['routes'][1 + has_second_route:]
+        config['routes'][1 + has_second_route:] = self._more_routes
         return yaml.safe_dump(config)
 
-    def _roll_out(self, has_second_route=True, **settings):
+    def roll_out(self, has_second_route=True, **settings):
         for number in range(2):
             self._texts[number] = self._config(has_second_route, **settings)
             self.bridges[number].reload(self._texts[number])
@@ -143,6 +172,9 @@ class Replicas:
 
     def kill_and_restart(self, number):
         self.bridges[number].kill()
+        self.restart(number)
+
+    def restart(self, number):
         self.bridges[number] = self._start_bridge(self._texts[number]).ready()
 
     def probe(self):
@@ -152,17 +184,17 @@ class Replicas:
                 Admin(bridge).post(f'/routes/{route["name"]}/probe')
 
     def _pause(self, **settings):
-        self._roll_out(paused=True, **settings)
+        self.roll_out(paused=True, **settings)
         with self._bus.channel() as channel:
             poll(lambda: channel.queue_declare('payments', passive=True).consumer_count == 0, 'a queue without consumers')
 
     def divert(self):
         self._pause()
-        self._roll_out(divert=DIVERT)
+        self.roll_out(divert=DIVERT)
 
     def end_diversion(self, while_paused=lambda: None):
         self._pause(divert=DIVERT)
         while_paused()
         time.sleep(COUNTS_AGE_S)
         poll(lambda: self._bus.queue(DIVERT_QUEUE)[:2] == (0, 0), 'an empty divert queue')
-        self._roll_out(has_second_route=False)
+        self.roll_out(has_second_route=False)
