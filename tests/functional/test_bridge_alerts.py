@@ -276,3 +276,32 @@ def test_a_dead_letter_fires_an_alert_even_if_it_is_older_than_the_first_scrape(
     assert value(after, 'settled_total', route='out', outcome='dead') == 1
     assert History().hold(30, a=bridge.before).hold(5, a=after).alerts() == {'DeadLettersGrowing'}
     assert History().hold(30, a=after).alerts() == {'DeadLettersWaiting'}
+
+
+# --- Strict routes
+
+STRICT = {'order': 'key', 'order_key': '{json:/tenant}', 'strict': True, 'delivery_limit': 'none', 'order_block_max': '1ms', 'prefetch': 8}
+
+
+def pages_within_five_minutes(bridge, after):
+    return 'StrictRouteStalled' in History().hold(3, a=bridge.before).hold(5, a=after).alerts()
+
+
+@pytest.mark.parametrize('order', ['key', 'queue'])
+def test_a_blocked_account_of_a_strict_route_pages_only_when_the_route_is_paused(shop, order):
+    """With `order: queue`, the account has a backlog in the queue."""
+    bridge = shop(**STRICT if order == 'key' else {key: setting for key, setting in STRICT.items() if key != 'order_key'} | {'order': order})
+    bridge.order(3 if order == 'key' else 20, api_status=422)
+    bridge.scrape_when('order_blocked_events', 3 if order == 'key' else 8, route='out')
+    assert not pages_within_five_minutes(bridge, bridge.scrape_when('queue_messages', int(order == 'queue'), queue='orders', use='source'))
+    bridge.admin.post('/routes/out/pause')
+    assert pages_within_five_minutes(bridge, bridge.scrape_when('held', route='out'))
+
+
+def test_a_retry_after_that_pauses_a_strict_route_pages_before_the_prefetch_is_full(shop, api):
+    api.respond = lambda request: (429, {'Retry-After': '600'})
+    bridge = shop(**STRICT, status={429: 'throttle'})
+    bridge.order()
+    bridge.scrape_when('breaker_state', route='out')
+    bridge.order(tenant='other')
+    assert pages_within_five_minutes(bridge, bridge.scrape_when('held', 2, route='out'))
