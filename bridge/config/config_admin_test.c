@@ -1,39 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/config/admin_address.h"
-#include "bridge/config/config.h"
-#include "test.h"
+#include "bridge/config/test_config.h"
 
-#include <celadon/error.h>
 #include <celadon/log.h>
-#include <stdio.h>
-#include <string.h>
 
 #define REST                                                \
         "transport: rabbit://guest:guest@127.0.0.1:5672/\n" \
         "routes: [{name: a, from: {notifications: {}}, to: {url: 'http://h/'}}]\n"
 
-static void on_error(const char *line, void *arg)
-{
-        char *lines = arg;
-        size_t used = strlen(lines);
-
-        snprintf(lines + used, 2048 - used, "%s\n", line);
-}
-
-static bridge_config *parse(const char *text, char lines[2048])
+static bridge_config *parse(const char *text, char lines[TEST_LINES_BYTES])
 {
         char whole[2048];
-        bridge_config *config = NULL;
 
-        *lines = '\0';
         snprintf(whole, sizeof(whole), "%s\n" REST, text);
-        bridge_config_parse("f", whole, strlen(whole), on_error, lines, &config);
-        return config;
+        return test_try_config(whole, lines);
 }
 
 static void check_refused(const char *text, const char *errors)
 {
-        char lines[2048];
+        char lines[TEST_LINES_BYTES];
 
         CHECK(!parse(text, lines));
         CHECK_STR(lines, errors);
@@ -43,7 +28,7 @@ TEST(where_to_listen_is_this_host_unless_it_is_said_at_length)
 {
         static const char *const good[] = {"127.0.0.1:9180", "127.9.9.9:1", "[::1]:65535", "localhost:0",
                                            "unix:/run/celadon/bridge.sock"};
-        char text[256], lines[2048];
+        char text[256], lines[TEST_LINES_BYTES];
 
         for (size_t i = 0; i < sizeof(good) / sizeof(good[0]); i++) {
                 snprintf(text, sizeof(text), "admin: {listen: '%s'}", good[i]);
@@ -76,7 +61,7 @@ TEST(what_is_no_address_is_told_what_one_looks_like)
                                           "[127.0.0.1]:1", "[]:1",
                                           "unix:relative", "unix:"};
         bridge_admin_address address;
-        char text[256], lines[2048];
+        char text[256], lines[TEST_LINES_BYTES];
 
         for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
                 CHECK(!bridge_admin_address_read(bad[i], &address));
@@ -90,7 +75,7 @@ TEST(what_is_no_address_is_told_what_one_looks_like)
 
 TEST(the_log_has_a_level_and_says_which_outcomes)
 {
-        char lines[2048];
+        char lines[TEST_LINES_BYTES];
         cel_auto(bridge_config) *quiet = parse("", lines);
         CHECK_INT(quiet->log.level, CEL_LOG_INFO);
         CHECK_INT(quiet->log.outcomes, BRIDGE_LOG_FAILURES);

@@ -1,11 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
+#include "bridge/config/test_config.h"
 
-#include <celadon/error.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 /* What stands in `to` beside its URL, which is /x; it begins in line 4, column 1. */
 #define TO(url, rest)                                       \
@@ -18,14 +14,6 @@ typedef struct outcome {
         char lines[4096]; /* the errors */
 } outcome;
 
-static void on_error(const char *line, void *arg)
-{
-        outcome *o = arg;
-        size_t used = strlen(o->lines);
-
-        snprintf(o->lines + used, sizeof(o->lines) - used, "%s\n", line);
-}
-
 static outcome parse(const char *text)
 {
         outcome o = {0};
@@ -33,7 +21,7 @@ static outcome parse(const char *text)
         setenv("PW", "pw", 1);
         setenv("CRLF", "a\rb", 1);
         unsetenv("NONE");
-        bridge_config_parse("f", text, strlen(text), on_error, &o, &o.config);
+        o.config = test_try_config(text, o.lines);
         return o;
 }
 

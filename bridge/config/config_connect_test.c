@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
+#include "bridge/config/test_config.h"
 
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 /* What stands in `to` beside its URL begins in line 4, column 1. */
 #define TO(url, rest)                                       \
@@ -16,20 +13,12 @@ typedef struct outcome {
         char lines[4096]; /* the errors */
 } outcome;
 
-static void on_error(const char *line, void *arg)
-{
-        outcome *o = arg;
-        size_t used = strlen(o->lines);
-
-        snprintf(o->lines + used, sizeof(o->lines) - used, "%s\n", line);
-}
-
 static outcome parse(const char *text)
 {
         outcome o = {0};
 
         setenv("PW", "pw", 1);
-        bridge_config_parse("f", text, strlen(text), on_error, &o, &o.config);
+        o.config = test_try_config(text, o.lines);
         return o;
 }
 

@@ -1,35 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
-
-#include <stdio.h>
-#include <string.h>
-
-static void on_error(const char *line, void *arg)
-{
-        char *lines = arg;
-        size_t used = strlen(lines);
-
-        snprintf(lines + used, 2048 - used, "%s\n", line);
-}
+#include "bridge/config/test_config.h"
 
 /* A configuration with these routes. */
-static bridge_config *parse(const char *routes, char lines[2048])
+static bridge_config *parse(const char *routes, char lines[TEST_LINES_BYTES])
 {
         char whole[2048];
-        bridge_config *config = NULL;
 
-        *lines = '\0';
         snprintf(whole, sizeof(whole), "transport: rabbit://a@h/\nhttp: {listen: '127.0.0.1:1'}\nroutes:\n%s",
                  routes);
-        bridge_config_parse("f", whole, strlen(whole), on_error, lines, &config);
-        return config;
+        return test_try_config(whole, lines);
 }
 
 /* Check that a second route has exactly one error, which contains `error`. */
 static void check_error(const char *route, const char *error)
 {
-        char lines[2048], routes[1024];
+        char lines[TEST_LINES_BYTES], routes[1024];
 
         snprintf(routes, sizeof(routes), "- {name: a, from: {http: /a}, to: {queue: q}}\n- %s\n", route);
         CHECK(!parse(routes, lines));
@@ -40,7 +25,7 @@ static void check_error(const char *route, const char *error)
 
 TEST(a_route_from_http_has_its_own_keys_and_defaults)
 {
-        char lines[2048];
+        char lines[TEST_LINES_BYTES];
         cel_auto(bridge_config) *config = parse("- {name: a, from: {http: /a/}, to: {queue: q}}\n"
                                                 "- {name: b, from: {queue: q}, to: {url: 'http://h/'}}\n"
                                                 "- {name: c, from: {http: {path: '/a/{x}/{y-1}', method: "
@@ -66,7 +51,7 @@ TEST(a_route_from_http_has_its_own_keys_and_defaults)
 
 TEST(a_route_from_http_can_call_a_method)
 {
-        char lines[2048];
+        char lines[TEST_LINES_BYTES];
         cel_auto(bridge_config) *config = parse(
                 "- {name: a, from: {http: {path: '/{h}', method: get}},\n"
                 "   to: {rpc: {topic: t, method: m, server: '{path.h}', version: '1.2', failures: {404: "
@@ -212,7 +197,7 @@ TEST(a_wrong_placeholder_is_reported_with_the_valid_placeholders)
 {
         static const char *const wrong[] = {"{type}",        "{event_types}", "{json:a}",
                                             "{routing_key}", "{form.}",       "{headers.}"};
-        char lines[2048], route[256];
+        char lines[TEST_LINES_BYTES], route[256];
 
         for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
                 snprintf(route, sizeof(route),
@@ -234,18 +219,14 @@ TEST(requests_come_in_at_an_address_where_somebody_has_said_who_may_send_them)
                 {"http: {listen: 'unix:/a'}", "use an address and a port"},
                 {"http: {}", "missing required key \"listen\""},
         };
-        char lines[2048], text[1024];
+        char lines[TEST_LINES_BYTES], text[1024];
 
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-                bridge_config *config = NULL;
-
-                *lines = '\0';
                 snprintf(text, sizeof(text),
                          "transport: rabbit://a@h/\n%s\nroutes: [{name: a, from: {http: /a}, to: {queue: "
                          "q}}]\n",
                          cases[i].top);
-                bridge_config_parse("f", text, strlen(text), on_error, lines, &config);
-                CHECK(!config);
+                CHECK(!test_try_config(text, lines));
                 if (!strstr(lines, cases[i].error))
                         CHECK_STR(lines, cases[i].error);
         }

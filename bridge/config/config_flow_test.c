@@ -1,47 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
+#include "bridge/config/test_config.h"
 
 #include <limits.h>
-#include <stdio.h>
-#include <string.h>
+
+#define parse_good(text)        test_parse_config(text, "")
+#define check_bad(text, errors) CHECK(!test_parse_config(text, errors))
 
 /* Pieces begin in line 2, column 1. */
 #define ROUTE(rest)                                                                                  \
         "transport: rabbit://guest:guest@127.0.0.1:5672/\nroutes: [{name: a, from: {notifications: " \
         "{}}, to: {url: 'http://h/'},\n" rest "}]\n"
-
-static void on_error(const char *line, void *arg)
-{
-        snprintf((char *)arg + strlen(arg), 4096 - strlen(arg), "%s\n", line);
-}
-
-/* NULL, and `errors` says why. */
-static bridge_config *parse(const char *text, char errors[4096])
-{
-        bridge_config *config = NULL;
-
-        *errors = '\0';
-        bridge_config_parse("f", text, strlen(text), on_error, errors, &config);
-        return config;
-}
-
-static bridge_config *parse_good(const char *text)
-{
-        char errors[4096];
-        bridge_config *config = parse(text, errors);
-
-        CHECK_STR(errors, "");
-        return config;
-}
-
-static void check_bad(const char *text, const char *expected)
-{
-        char errors[4096];
-
-        CHECK(!parse(text, errors));
-        CHECK_STR(errors, expected);
-}
 
 TEST(without_a_word_about_it_there_is_no_order)
 {

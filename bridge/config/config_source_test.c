@@ -1,24 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
-
-#include <celadon/error.h>
-#include <stdio.h>
-#include <string.h>
+#include "bridge/config/test_config.h"
 
 /* A configuration with one route, or two, that have these sources. */
 typedef struct world {
         bridge_config *config;
         char errors[4096];
 } world;
-
-static void on_error(const char *line, void *arg)
-{
-        world *w = arg;
-        size_t used = strlen(w->errors);
-
-        snprintf(w->errors + used, sizeof(w->errors) - used, "%s\n", line);
-}
 
 static void parse(world *w, const char *from, const char *second)
 {
@@ -32,8 +19,7 @@ static void parse(world *w, const char *from, const char *second)
                          second);
         bridge_config_free(w->config);
         *w = (world){0};
-        int r = bridge_config_parse("f", yaml, strlen(yaml), on_error, w, &w->config);
-        CHECK_INT(r, *w->errors ? CEL_EINVAL : 0);
+        w->config = test_try_config(yaml, w->errors);
 }
 
 static void check_refused(const char *from, const char *second, const char *errors)

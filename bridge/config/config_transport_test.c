@@ -1,36 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
-
-#include <stdio.h>
-#include <string.h>
+#include "bridge/config/test_config.h"
 
 #define ROUTE(name, rest) "- {name: " name ", to: {url: 'http://h/'}, " rest "}\n"
 
-static void append(const char *line, void *lines)
-{
-        strncat(lines, line, 2000 - strlen(lines) - 1);
-        strncat(lines, "\n", 2000 - strlen(lines) - 1);
-}
-
-static bridge_config *parse(const char *text, const char *expected)
-{
-        bridge_config *config = NULL;
-        char lines[2000] = "";
-
-        bridge_config_parse("f", text, strlen(text), append, lines, &config);
-        CHECK_STR(lines, expected);
-        return config;
-}
-
 static void check_refused(const char *text, const char *expected)
 {
-        CHECK(!parse(text, expected));
+        CHECK(!test_parse_config(text, expected));
 }
 
 TEST(a_route_takes_its_events_from_the_transport_that_it_names)
 {
-        cel_auto(bridge_config) *config = parse(
+        cel_auto(bridge_config) *config = test_parse_config(
                 "transport: rabbit://a,b/\n"
                 "transports: {nova: rabbit://c/nova, events: [rabbit://d/, rabbit://e/]}\n"
                 "routes:\n" ROUTE("one", "from: {queue: q}") ROUTE("two", "transport: nova, from: {queue: q}")
@@ -55,7 +35,7 @@ TEST(a_route_is_another_one_when_its_transport_is)
 
         snprintf(before, sizeof(before), form, "rabbit://b/");
         snprintf(after, sizeof(after), form, "rabbit://c/");
-        cel_auto(bridge_config) *old = parse(before, ""), *new = parse(after, "");
+        cel_auto(bridge_config) *old = test_parse_config(before, ""), *new = test_parse_config(after, "");
         CHECK(!bridge_fingerprints_differ(&old->fixed, &new->fixed));
         CHECK(old->routes[0]->fingerprint == new->routes[0]->fingerprint);
         CHECK(old->routes[1]->fingerprint != new->routes[1]->fingerprint);

@@ -1,37 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "bridge/config/config.h"
-#include "test.h"
+#include "bridge/config/test_config.h"
 
-#include <celadon/error.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-
-enum { LINES_BYTES = 4096 };
 
 #define TOP "transport: rabbit://h/\nhttp: {listen: '127.0.0.1:8090'}\nroutes:\n"
-
-static void append(const char *line, void *lines)
-{
-        size_t used = strlen(lines);
-
-        snprintf((char *)lines + used, LINES_BYTES - used, "%s\n", line);
-}
 
 /* Returns NULL unless `errors` is "". */
 static bridge_config *parse(const char *text, const char *errors)
 {
-        bridge_config *config = NULL;
-        char lines[LINES_BYTES] = "";
-
         setenv("CELADON_TEST_STAGE", "Prod", 1);
         setenv("CELADON_TEST_COUNT", "7", 1);
         setenv("CELADON_TEST_NULL", "null", 1);
         setenv("CELADON_TEST_NESTED", "{env:CELADON_TEST_STAGE}", 1);
-        int r = bridge_config_parse("f", text, strlen(text), append, lines, &config);
-        CHECK_STR(lines, errors);
-        CHECK_INT(r, *errors ? CEL_EINVAL : 0);
-        return config;
+        return test_parse_config(text, errors);
 }
 
 TEST(names_and_numbers_of_both_directions_come_from_the_environment)
@@ -90,12 +71,12 @@ TEST(a_placeholder_that_cannot_be_expanded_is_an_error_with_its_position)
 static void append_finding(bridge_gravity gravity, const char *line, void *lines)
 {
         CHECK_INT(gravity, BRIDGE_RISK);
-        append(line, lines);
+        test_append_line(line, lines);
 }
 
 TEST(shell_syntax_gets_a_warning)
 {
-        char lines[LINES_BYTES] = "";
+        char lines[TEST_LINES_BYTES] = "";
         cel_auto(bridge_config) *config =
                 parse(TOP "- name: a\n"
                           "  from: {queue: 'q.${STAGE}'}\n"
@@ -110,7 +91,7 @@ TEST(shell_syntax_gets_a_warning)
 
 TEST(a_json_batch_with_a_text_content_type_gets_a_warning)
 {
-        char lines[LINES_BYTES] = "";
+        char lines[TEST_LINES_BYTES] = "";
         cel_auto(bridge_config) *config = parse(
                 TOP
                 "- {name: a, from: {queue: a}, to: &to {url: 'http://h/', headers: {Content-Type: text/csv}}, batch: {}}\n"
@@ -208,7 +189,7 @@ TEST(a_signature_that_probably_means_an_element_gets_a_warning)
 
 TEST(gzip_with_a_signature_gets_a_warning)
 {
-        char lines[LINES_BYTES] = "";
+        char lines[TEST_LINES_BYTES] = "";
 
         setenv("CELADON_TEST_KEY", "whsec_c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0", 1);
         cel_auto(bridge_config) *config = parse(
