@@ -4,9 +4,8 @@
  * state it was. It has no environment, so no program can send that away. */
 #include "bridge/event/jq_program.h"
 
-#include <fcntl.h>
+#include <errno.h>
 #include <limits.h>
-#include <poll.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -23,17 +22,13 @@ enum {
         TRY_BYTES_MAX = 128 * 1024 * 1024,
 };
 
-static const char has_exited[] =
-        "celadon-jq exited; it may have exceeded 1 s of CPU time or its memory limit";
-
 struct bridge_jq {
         const char *program;  /* borrowed */
         cel_mutex *mutex;     /* owned; who holds it speaks with the process */
         cel_process *process; /* owned; NULL: none runs */
         cel_stream *in, *out; /* owned; its */
+        int socket;           /* bridge_jq_try() has no event loop, and uses this socket instead */
 };
-
-/* --- Where it is ------------------------------------------------------------------------------ */
 
 /* Beside this program, unless the environment says otherwise. */
 static void find_worker(char path[PATH_MAX])
@@ -49,66 +44,118 @@ static void find_worker(char path[PATH_MAX])
                 snprintf(path, PATH_MAX, "%s", said ? said : "");
 }
 
-static void put_head(unsigned char head[HEAD_BYTES], char kind, size_t n)
+/* --- Frames; without a `ctx`, these functions block ------------------------------------------- */
+
+static int send_bytes(cel_ctx *ctx, const bridge_jq *jq, const void *bytes, size_t n)
 {
-        head[0] = (unsigned char)kind;
-        for (unsigned i = 1; i < HEAD_BYTES; i++)
-                head[i] = (unsigned char)(n >> (8 * (4 - i)));
+        if (ctx)
+                return cel_stream_write_all(ctx, jq->in, bytes, n);
+        for (ssize_t sent; n > 0; bytes = (const char *)bytes + sent, n -= (size_t)sent)
+                if ((sent = send(jq->socket, bytes, n, MSG_NOSIGNAL)) <= 0)
+                        return CEL_EPROTO;
+        return 0;
 }
 
-static size_t length_of(const unsigned char head[HEAD_BYTES])
+/* Errors: CEL_EPROTO: the process has ended; those of a stream. */
+static int receive_bytes(cel_ctx *ctx, const bridge_jq *jq, void *bytes, size_t n)
 {
-        return (size_t)head[1] << 24 | (size_t)head[2] << 16 | (size_t)head[3] << 8 | head[4];
+        if (ctx && n > 0) {
+                int r = cel_stream_read_exactly(ctx, jq->out, bytes, n);
+
+                return r == 0 ? CEL_EPROTO : r;
+        }
+        for (ssize_t got; n > 0; bytes = (char *)bytes + got, n -= (size_t)got)
+                if ((got = recv(jq->socket, bytes, n, 0)) <= 0)
+                        return got < 0 && errno == EAGAIN ? CEL_ETIMEDOUT : CEL_EPROTO;
+        return 0;
 }
 
-/* The error for a frame that has no result. */
-static int explain_refusal(int kind, const char *text, char why[BRIDGE_JQ_WHY_BYTES])
+/* Send a frame, and receive the reply (see jq_worker.c). Returns the reply's kind.
+ * Owns:   *ret_reply is yours.
+ * Errors: CEL_ETOOBIG: a result is longer than `bytes_max`; CEL_ENOMEM; those of receive_bytes(). */
+static int exchange(cel_ctx *ctx, const bridge_jq *jq, const char *text, size_t n, size_t bytes_max,
+                    char **ret_reply, size_t *ret_n)
 {
-        snprintf(why, BRIDGE_JQ_WHY_BYTES, "%.240s",
-                 kind == 'M' ? "the jq program exceeded its memory limit of 1 GiB" : text);
+        unsigned char head[HEAD_BYTES] = {'.', (unsigned char)(n >> 24), (unsigned char)(n >> 16),
+                                          (unsigned char)(n >> 8), (unsigned char)n};
+        int r = send_bytes(ctx, jq, head, sizeof(head));
+
+        if (r >= 0)
+                r = send_bytes(ctx, jq, text, n);
+        if (r >= 0)
+                r = receive_bytes(ctx, jq, head, sizeof(head));
+        if (r < 0)
+                return r;
+        n = (size_t)head[1] << 24 | (size_t)head[2] << 16 | (size_t)head[3] << 8 | head[4];
+        if (n > (head[0] == '!' ? WHY_FRAME_BYTES_MAX : bytes_max))
+                return CEL_ETOOBIG;
+        cel_auto_free char *reply = malloc(n + 1);
+
+        r = reply ? receive_bytes(ctx, jq, reply, n) : CEL_ENOMEM;
+        if (r < 0)
+                return r;
+        reply[n] = '\0';
+        *ret_reply = CEL_TAKE(reply);
+        *ret_n = n;
+        return head[0];
+}
+
+/* Interpret the outcome of exchange() for an input. *text is the reply, and stays only if it is a result. Returns as bridge_jq_run(). */
+static int conclude(int kind, size_t bytes_max, char why[BRIDGE_JQ_WHY_BYTES], char **text)
+{
+        if (kind == '=' || kind == CEL_ECANCELED || kind == CEL_ENOMEM)
+                return kind < 0 ? kind : 0;
+        if (kind == 'M')
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, "the jq program exceeded its memory limit of 1 GiB");
+        else if (kind >= 0)
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, "%.240s", *text);
+        else if (kind == CEL_ETIMEDOUT)
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, "the jq program ran for more than %d ms",
+                         BRIDGE_JQ_MS_MAX);
+        else if (kind == CEL_ETOOBIG)
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, BRIDGE_JQ_OUTPUT_TOO_LARGE, bytes_max);
+        else
+                snprintf(why, BRIDGE_JQ_WHY_BYTES,
+                         "celadon-jq exited; it may have exceeded 1 s of CPU time or its memory limit");
+        if (kind >= 0)
+                free(CEL_TAKE(*text));
         return kind == 'M' ? CEL_EFULL : CEL_EINVAL;
 }
 
-/* --- Checking, without a loop ----------------------------------------------------------------- */
+/* --- Without an event loop -------------------------------------------------------------------- */
 
-/* Start it with its standard input and output at the other ends of these. Returns its id, or -1. */
-static pid_t spawn_blocking(const char *path, int *ret_in, int *ret_out)
+/* Start the process with one socket as its standard input and output. Returns its id, or -1. */
+static pid_t spawn_blocking(const char *path, int *ret_socket)
 {
+        const struct timeval timeout = {.tv_sec = BRIDGE_JQ_MS_MAX / 1000};
         posix_spawn_file_actions_t actions;
-        int in[2], out[2];
-        pid_t pid = -1;
+        int ends[2];
+        pid_t pid;
 
-        /* To a pipe that nobody reads, only a signal could be sent. */
-        if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, in) < 0)
+        if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)
                 return -1;
-        if (pipe2(out, O_CLOEXEC) < 0) {
-                close(in[0]);
-                close(in[1]);
-                return -1;
-        }
+        setsockopt(ends[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
         posix_spawn_file_actions_init(&actions);
-        posix_spawn_file_actions_adddup2(&actions, in[0], 0);
-        posix_spawn_file_actions_adddup2(&actions, out[1], 1);
+        posix_spawn_file_actions_adddup2(&actions, ends[1], STDIN_FILENO);
+        posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
         if (posix_spawn(&pid, path, &actions, NULL, (char *[]){(char *)"celadon-jq", NULL},
-                        (char *[]){NULL}) != 0)
+                        (char *[]){NULL}) != 0) {
+                close(ends[0]);
                 pid = -1;
+        }
         posix_spawn_file_actions_destroy(&actions);
-        close(in[0]);
-        close(out[1]);
-        *ret_in = in[1];
-        *ret_out = out[0];
+        close(ends[1]);
+        *ret_socket = ends[0];
         return pid;
 }
 
-/* One that runs, and a conversation with it. */
-typedef struct blocking {
-        pid_t pid;
-        int in, out;
-} blocking;
-
-static int begin_blocking(blocking *b, char why[BRIDGE_JQ_WHY_BYTES])
+int bridge_jq_try(const char *program, const char *text, size_t n, char why[BRIDGE_JQ_WHY_BYTES],
+                  char **ret_text, size_t *ret_n)
 {
+        cel_auto_free char *reply = NULL;
         char path[PATH_MAX];
+        bridge_jq jq = {0};
+        size_t reply_n;
 
         find_worker(path);
         if (access(path, X_OK) < 0) {
@@ -117,111 +164,21 @@ static int begin_blocking(blocking *b, char why[BRIDGE_JQ_WHY_BYTES])
                 return CEL_ENOSUPPORT;
         }
         snprintf(why, BRIDGE_JQ_WHY_BYTES, "cannot be checked: celadon-jq failed to run");
-        b->pid = spawn_blocking(path, &b->in, &b->out);
-        return b->pid < 0 ? CEL_ESYSTEM : 0;
-}
+        pid_t pid = spawn_blocking(path, &jq.socket);
 
-static void end_blocking(blocking *b)
-{
-        close(b->in);
-        close(b->out);
-        kill(b->pid, SIGKILL);
-        waitpid(b->pid, NULL, 0);
-}
-
-static bool send_blocking(int fd, const char *bytes, size_t n)
-{
-        while (n > 0) {
-                ssize_t sent = send(fd, bytes, n, MSG_NOSIGNAL);
-
-                if (sent <= 0)
-                        return false;
-                bytes += sent;
-                n -= (size_t)sent;
-        }
-        return true;
-}
-
-static bool read_blocking(int fd, char *bytes, size_t n)
-{
-        struct pollfd ready = {.fd = fd, .events = POLLIN};
-
-        while (n > 0 && poll(&ready, 1, START_MS_MAX) > 0) {
-                ssize_t got = read(fd, bytes, n);
-
-                if (got <= 0)
-                        break;
-                bytes += got;
-                n -= (size_t)got;
-        }
-        return n == 0;
-}
-
-/* Send a frame and read its answer, which is the caller's, with its kind in *ret_kind. Returns false if there is none. */
-static bool ask_blocking(const blocking *b, const char *text, size_t n, char *ret_kind, char **ret_answer,
-                         size_t *ret_n)
-{
-        unsigned char head[HEAD_BYTES];
-        char *answer;
-
-        put_head(head, '.', n);
-        if (!send_blocking(b->in, (const char *)head, sizeof(head)) || !send_blocking(b->in, text, n) ||
-            !read_blocking(b->out, (char *)head, sizeof(head)))
-                return false;
-        *ret_n = length_of(head);
-        answer = *ret_n <= TRY_BYTES_MAX ? calloc(1, *ret_n + 1) : NULL;
-        if (!answer || !read_blocking(b->out, answer, *ret_n)) {
-                free(answer);
-                return false;
-        }
-        *ret_kind = (char)head[0];
-        *ret_answer = answer;
-        return true;
-}
-
-static int check_blocking(const blocking *b, const char *program, char why[BRIDGE_JQ_WHY_BYTES])
-{
-        cel_auto_free char *answer = NULL;
-        char kind;
-        size_t n;
-
-        if (!ask_blocking(b, program, strlen(program), &kind, &answer, &n))
+        if (pid < 0)
                 return CEL_ESYSTEM;
-        if (kind == '=')
-                return 0;
-        snprintf(why, BRIDGE_JQ_WHY_BYTES, "is not a valid jq program: %.200s", answer);
-        return CEL_EINVAL;
-}
+        int kind = exchange(NULL, &jq, program, strlen(program), WHY_FRAME_BYTES_MAX, &reply, &reply_n);
+        int r = kind < 0 ? CEL_ESYSTEM : kind == '=' ? 0 : CEL_EINVAL;
 
-static int try_blocking(const blocking *b, const char *text, size_t n, char why[BRIDGE_JQ_WHY_BYTES],
-                        char **ret_text, size_t *ret_n)
-{
-        cel_auto_free char *answer = NULL;
-        size_t answer_n;
-        char kind;
-
-        snprintf(why, BRIDGE_JQ_WHY_BYTES, has_exited);
-        if (!ask_blocking(b, text, n, &kind, &answer, &answer_n))
-                return CEL_EINVAL;
-        if (kind != '=')
-                return explain_refusal(kind, answer, why);
-        *ret_text = CEL_TAKE(answer);
-        *ret_n = answer_n;
-        return 0;
-}
-
-int bridge_jq_try(const char *program, const char *text, size_t n, char why[BRIDGE_JQ_WHY_BYTES],
-                  char **ret_text, size_t *ret_n)
-{
-        blocking b;
-        int r = begin_blocking(&b, why);
-
-        if (r < 0)
-                return r;
-        r = check_blocking(&b, program, why);
+        if (r == CEL_EINVAL)
+                snprintf(why, BRIDGE_JQ_WHY_BYTES, "is not a valid jq program: %.200s", reply);
         if (r >= 0 && text)
-                r = try_blocking(&b, text, n, why, ret_text, ret_n);
-        end_blocking(&b);
+                r = conclude(exchange(NULL, &jq, text, n, TRY_BYTES_MAX, ret_text, ret_n), TRY_BYTES_MAX, why,
+                             ret_text);
+        close(jq.socket);
+        kill(pid, SIGKILL);
+        waitpid(pid, NULL, 0);
         return r;
 }
 
@@ -230,7 +187,7 @@ int bridge_jq_check(const char *program, char why[BRIDGE_JQ_WHY_BYTES])
         return bridge_jq_try(program, NULL, 0, why, NULL, NULL);
 }
 
-/* --- Running ---------------------------------------------------------------------------------- */
+/* --- In the event loop ------------------------------------------------------------------------ */
 
 int bridge_jq_new(const char *program, bridge_jq **ret_jq)
 {
@@ -272,38 +229,6 @@ static int take_stream(const bridge_jq *jq, int number, cel_stream **ret_stream)
         return r;
 }
 
-static int write_frame(cel_ctx *ctx, const bridge_jq *jq, const char *bytes, size_t n)
-{
-        unsigned char head[HEAD_BYTES];
-
-        put_head(head, '.', n);
-        int r = cel_stream_write_all(ctx, jq->in, head, sizeof(head));
-        return r < 0 ? r : cel_stream_write_all(ctx, jq->in, bytes, n);
-}
-
-/* Returns the answer's kind. Errors: CEL_ETOOBIG, CEL_EPROTO (it has ended), … */
-static int read_frame(cel_ctx *ctx, const bridge_jq *jq, size_t bytes_max, char **ret_bytes, size_t *ret_n)
-{
-        unsigned char head[HEAD_BYTES];
-        int r = cel_stream_read_exactly(ctx, jq->out, head, sizeof(head));
-
-        if (r <= 0)
-                return r < 0 ? r : CEL_EPROTO;
-        size_t n = length_of(head);
-        if (n > (head[0] == '!' ? WHY_FRAME_BYTES_MAX : bytes_max))
-                return CEL_ETOOBIG;
-        cel_auto_free char *bytes = malloc(n + 1);
-        if (!bytes)
-                return CEL_ENOMEM;
-        r = n > 0 ? cel_stream_read_exactly(ctx, jq->out, bytes, n) : 1;
-        if (r <= 0)
-                return r < 0 ? r : CEL_EPROTO;
-        bytes[n] = '\0';
-        *ret_bytes = CEL_TAKE(bytes);
-        *ret_n = n;
-        return head[0];
-}
-
 static int spawn(cel_ctx *ctx, bridge_jq *jq)
 {
         char path[PATH_MAX];
@@ -323,10 +248,10 @@ static int spawn(cel_ctx *ctx, bridge_jq *jq)
         return r;
 }
 
-/* One that has compiled the program is there, or none. */
+/* Start a process and have it compile the program, unless a process runs. */
 static int start(cel_ctx *ctx, bridge_jq *jq, char why[BRIDGE_JQ_WHY_BYTES])
 {
-        cel_auto_free char *answer = NULL;
+        cel_auto_free char *reply = NULL;
         size_t n;
         CEL_WITHIN_MS(ctx, START_MS_MAX);
 
@@ -334,9 +259,7 @@ static int start(cel_ctx *ctx, bridge_jq *jq, char why[BRIDGE_JQ_WHY_BYTES])
                 return 0;
         int r = spawn(ctx, jq);
         if (r >= 0)
-                r = write_frame(ctx, jq, jq->program, strlen(jq->program));
-        if (r >= 0)
-                r = read_frame(ctx, jq, WHY_FRAME_BYTES_MAX, &answer, &n);
+                r = exchange(ctx, jq, jq->program, strlen(jq->program), WHY_FRAME_BYTES_MAX, &reply, &n);
         if (r == '=')
                 return 0;
         end_process(jq);
@@ -349,40 +272,6 @@ static int start(cel_ctx *ctx, bridge_jq *jq, char why[BRIDGE_JQ_WHY_BYTES])
         return cel_fail(ctx, CEL_ESYSTEM, "%s", why);
 }
 
-/* What became of an event that has brought the process to its end. */
-static int give_up(int code, size_t bytes_max, char why[BRIDGE_JQ_WHY_BYTES])
-{
-        switch (code) {
-        case CEL_ECANCELED:
-        case CEL_ENOMEM:
-                return code;
-        case CEL_ETIMEDOUT:
-                snprintf(why, BRIDGE_JQ_WHY_BYTES, "the jq program ran for more than %d ms",
-                         BRIDGE_JQ_MS_MAX);
-                return CEL_EINVAL;
-        case CEL_ETOOBIG:
-                snprintf(why, BRIDGE_JQ_WHY_BYTES, BRIDGE_JQ_OUTPUT_TOO_LARGE, bytes_max);
-                return CEL_EINVAL;
-        default:
-                snprintf(why, BRIDGE_JQ_WHY_BYTES, has_exited);
-                return CEL_EINVAL;
-        }
-}
-
-/* Returns the answer's kind. */
-static int ask(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, size_t bytes_max, char **ret_answer,
-               size_t *ret_n)
-{
-        CEL_WITHIN_MS(ctx, BRIDGE_JQ_MS_MAX);
-        int r = write_frame(ctx, jq, text, n);
-
-        if (r >= 0)
-                r = read_frame(ctx, jq, bytes_max, ret_answer, ret_n);
-        if (r < 0 || r == 'M')
-                end_process(jq);
-        return r;
-}
-
 /* Did the process end by itself, or by somebody else's hand? */
 static bool has_ended(int code)
 {
@@ -393,26 +282,21 @@ static bool has_ended(int code)
 static int run_locked(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, size_t bytes_max,
                       char why[BRIDGE_JQ_WHY_BYTES], char **ret_text, size_t *ret_n)
 {
-        cel_auto_free char *answer = NULL;
-        size_t answer_n = 0;
         unsigned tries = 0;
-        int kind;
+        int r;
 
         /* Twice: systemd stops all processes of a service at once, and a kernel without memory ends any. */
         do {
-                int r = start(ctx, jq, why);
-
+                r = start(ctx, jq, why);
                 if (r < 0)
                         return r;
-                kind = ask(ctx, jq, text, n, bytes_max, &answer, &answer_n);
-        } while (has_ended(kind) && ++tries < 2);
-        if (kind < 0)
-                return give_up(kind, bytes_max, why);
-        if (kind != '=')
-                return explain_refusal(kind, answer, why);
-        *ret_text = CEL_TAKE(answer);
-        *ret_n = answer_n;
-        return 0;
+                CEL_WITHIN_MS(ctx, BRIDGE_JQ_MS_MAX);
+
+                r = exchange(ctx, jq, text, n, bytes_max, ret_text, ret_n);
+                if (r < 0 || r == 'M')
+                        end_process(jq);
+        } while (has_ended(r) && ++tries < 2);
+        return conclude(r, bytes_max, why, ret_text);
 }
 
 int bridge_jq_run(cel_ctx *ctx, bridge_jq *jq, const char *text, size_t n, size_t bytes_max,
