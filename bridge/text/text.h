@@ -71,7 +71,7 @@ char *bridge_load_file(const char *path, size_t bytes_max, size_t *ret_n);
 
 bool bridge_is_utf8(const char *text);
 
-/* The length in bytes of the C0 or C1 control character at the start of a string that is not empty, or 0. */
+/* The length in bytes of the control character (see base/control.h) at the start of a string that is not empty, or 0. */
 size_t bridge_control_bytes(const char *text);
 
 /* Is there a byte below 0x20, or 0x7f? Neither a URL nor a header may hold one, in whatever form. */

@@ -291,7 +291,7 @@ static void check_line_after_dropped_lines(bool is_json, const char *pattern)
 TEST(a_reader_that_hangs_holds_nobody_and_is_told_what_it_missed)
 {
         check_line_after_dropped_lines(
-                false, " after \\([0-9]+ earlier lines were dropped: the log was not being read\\)\n$");
+                false, " after \\([0-9]+ earlier lines were dropped: the log could not be written\\)\n$");
 }
 
 TEST(a_json_line_counts_dropped_lines_in_a_member)

@@ -256,6 +256,12 @@
 - name: a reload has failed
   firing: [CeladonReloadPending]
   series: {config_newer_waits: 0x10 1x20}
+- name: a full disk has lost log lines
+  firing: [CeladonLogLinesLost]
+  series: {log_lost_total: 0x20 7x10}
+- name: log lines were lost long ago
+  firing: []
+  series: {log_lost_total: 0x5 7x25}
 - name: a reload has waited briefly for a secret
   firing: []
   series: {config_newer_waits: 0x25 1x5}
