@@ -57,11 +57,16 @@ void bridge_read_template(bridge_decoder *d, const bridge_yaml_node *node, bridg
                 d->out_of_memory = true;
         if (r < 0)
                 return;
-        const bridge_field *field; /* bridge_check_entry_fields() checks the fields of inbound routes */
-        for (size_t at = 0; !d->is_inbound && kind != BRIDGE_TEMPLATE_REQUEST &&
-                            (field = bridge_template_next_field(t, &at));)
-                if (field->kind >= BRIDGE_FIELD_PATH)
+        bool is_outbound = !d->is_inbound && kind != BRIDGE_TEMPLATE_REQUEST;
+        const bridge_field *field;
+
+        for (size_t at = 0; (field = bridge_template_next_field(t, &at));) {
+                bridge_find_field_pitfalls(d, node, field, bridge_template_last_source(t, at));
+                if (is_outbound &&
+                    field->kind >=
+                            BRIDGE_FIELD_PATH) /* for inbound routes, see bridge_check_entry_fields() */
                         bridge_report_node(d->report, node, "%s: " BRIDGE_FIELD_ONLY_INBOUND, what);
+        }
         *target = bridge_own(d, t, free_template);
 }
 
@@ -80,11 +85,7 @@ void bridge_read_condition(bridge_decoder *d, const bridge_yaml_node *node, cons
                 d->out_of_memory = true;
         if (r < 0)
                 return;
-        if (bridge_condition_doubt(condition))
-                bridge_warn_node(
-                        d, node,
-                        "the condition %s %s; if the literal value is intended, put it in double quotes",
-                        bridge_quote(node->text).text, bridge_condition_doubt(condition));
+        bridge_find_condition_pitfalls(d, node, condition);
         *ret_condition = bridge_own(d, condition, free_condition);
 }
 

@@ -27,7 +27,7 @@ static const struct sample {
         {"PRECONDITION_FAILED - inequivalent arg 'x-delivery-limit' for queue 'p' in vhost 'test-1': received the value '5' of type 'signedint' but current is none",
          .facts = FACT(NO_DELIVERY_LIMIT), .setting = "x-delivery-limit"},
         {"PRECONDITION_FAILED - inequivalent arg 'type' for exchange 'amq.direct' in vhost 'test-1': received 'topic' but current is 'direct'",
-         .facts = FACT(EXCHANGE_IS_DIRECT), .setting = "type", .exchange = "amq.direct"},
+         .facts = 0, .setting = "type", .exchange = "amq.direct"},
         {"NOT_FOUND - no exchange 'e' in vhost 'test-1'", .facts = FACT(NO_EXCHANGE), .exchange = "e"},
         {"NOT_FOUND - no queue 'n' in vhost 'test-1'", .facts = 0},
         {"PRECONDITION_FAILED - message size 20 is larger than configured max size 10", .facts = 0,

@@ -164,12 +164,23 @@ static void put(rabbit_options *options, const option *o, const value *v)
                 memcpy((char *)options + o->at, v, value_bytes(o->kind));
 }
 
+/* Does an option of the URL have only a part of this name, as "heartbeat" has of heartbeat_rate? */
+static bool is_abbreviated(const cel__url *url, const char *name)
+{
+        for (size_t i = 0; i < url->query_n && !cel__url_get(url, name); i++)
+                if (strstr(name, url->query[i].name))
+                        return true;
+        return false;
+}
+
+/* An option without an effect is not suggested for a part of its name. */
 static int check_names(const cel__url *url, char *error, size_t error_bytes)
 {
         const char *names[OPTIONS_N + 1] = {0};
 
-        for (size_t i = 0; i < OPTIONS_N; i++)
-                names[i] = table[i].name;
+        for (size_t i = 0, n = 0; i < OPTIONS_N; i++)
+                if (!table[i].why_unused || !is_abbreviated(url, table[i].name))
+                        names[n++] = table[i].name;
         return cel__url_check_options(url, names, error, error_bytes);
 }
 

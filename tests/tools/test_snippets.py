@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Every block of code in README.md and docs/ is tried, in the way that its language says:
 
-    yaml     the bridge accepts it: as a configuration, in a route, or in a route's `to`; or the program's own config.yaml does
+    yaml     the bridge accepts it without a warning about a line: as a configuration, in a route, or in a route's `to`;
+             or the program's own config.yaml does
     sh       runs as it is, from the top of the tree; of `make X` only that there is an X; `rabbitmqctl` has a broker of its own
     console  `$ command`, and what it prints, where … stands for anything; bridge.yaml, event.json and the page's programs are at hand
     python X.py   is a program in Python, which a console of the same page runs, or a text that a test types
@@ -129,7 +130,7 @@ def check_yaml(text, folder, _):
         for what, whole in configurations(part).items():
             (folder / 'snippet.yaml').write_text(whole)
             status, said = run(PROGRAM, 'bridge', 'check', 'snippet.yaml', folder=folder, CREDENTIALS_DIRECTORY=str(folder), REGION='one')
-            answers.append(status and f'as {what}, `celadon bridge check` says of it:\n{said}')
+            answers.append((status or re.search(r'^risk +line \d+:', said, re.MULTILINE)) and f'as {what}, `celadon bridge check` says of it:\n{said}')
         complaint += '\n'.join(answers) if all(answers) else ''
     return complaint
 
@@ -268,6 +269,7 @@ def test_what_the_documentation_shows_works(page, language, text, tmp_path):
 @pytest.mark.parametrize('language, text, words', [
     ('yaml', 'concurency: 16\n', 'unknown key "concurency" in a route'),
     ('yaml', 'from: {queue: a}\nfrom: {qeue: a}\n', 'unknown key "qeue"'),
+    ('yaml', 'match: [routing_key glob a.#]\n', '# is not a wildcard'),
     ('sh', 'build/celadon --version\nfalse\n', 'it ended with status 1'),
     ('sh', 'make dmeo\n', "No rule to make target 'dmeo'"),
     ('console', '$ celadon --version\ncelodon …\n', '`celadon --version` prints something else'),
