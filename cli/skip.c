@@ -55,7 +55,7 @@ static const char *choose_route(const job *j, const json_t *routes)
         cli_say(&cli_bridge_skip, "%s",
                 listing_n > 1
                         ? "events with this id block several routes: choose a route with --route"
-                        : "no route of this bridge lists a blocking event with this id; a failing event can be skipped once it has held up its key for a minute: repeat the command then, or try another bridge");
+                        : "no route of this bridge lists a blocking event with this id: name the route with --route to get the reason, or try another bridge");
         return NULL;
 }
 

@@ -37,6 +37,13 @@ const char *bridge_problem_code(bridge_problem problem)
         return problems[problem].code;
 }
 
+const char *bridge_problem_reason(const bridge_entry_outcome *outcome)
+{
+        return outcome->reason.n > 0 ? outcome->reason.bytes
+               : outcome->detail     ? outcome->detail
+                                     : problems[outcome->problem].title;
+}
+
 static const char *challenge_of(const bridge_guard_config *guard)
 {
         if (guard->kind == BRIDGE_GUARD_BEARER)

@@ -32,6 +32,9 @@ bool bridge_problem_set(bridge_incoming *in, bridge_problem problem, const char 
         CEL_PRINTF(3, 4);
 const char *bridge_problem_code(bridge_problem problem);
 
+/* Why the request failed, for the operator: without its body or secrets. Borrowed. */
+const char *bridge_problem_reason(const bridge_entry_outcome *outcome);
+
 /* Write the error response for in->outcome. */
 void bridge_problem_answer(const bridge_incoming *in);
 

@@ -7,10 +7,13 @@
 /* A route that reads no parameter would lose the query's data without notice. */
 static bool accepts_query(bridge_incoming *in, const bridge_entry_config *entry)
 {
-        return !in->request->head.query || entry->reads_query ||
-               bridge_problem_set(
-                       in, BRIDGE_PROBLEM_UNPROCESSABLE,
-                       "the request has a query string, but the route reads no query parameter with {query.NAME}");
+        if (!in->request->head.query || entry->reads_query)
+                return true;
+        bridge_text_printf(&in->outcome.reason,
+                           "the request has a query string, which route %s does not read", entry->name);
+        return bridge_problem_set(
+                in, BRIDGE_PROBLEM_UNPROCESSABLE,
+                "the request has a query string, but the route reads no query parameter with {query.NAME}");
 }
 
 const bridge_entry_config *bridge_entry_find(const bridge_config *config, bridge_incoming *in)

@@ -38,7 +38,11 @@ typedef enum bridge_skip_result {
         BRIDGE_SKIP_DEAD_LETTERED,
         BRIDGE_SKIP_DELIVERED, /* the request in flight succeeded */
         BRIDGE_SKIP_REQUEUED,
-        BRIDGE_SKIP_NOT_BLOCKING,
+        BRIDGE_SKIP_DIVERTED,
+        BRIDGE_SKIP_TOO_EARLY, /* the event has been sent, but is not blocking yet */
+        BRIDGE_SKIP_NOT_SENT,  /* the event waits for its first request */
+        BRIDGE_SKIP_UNKNOWN_ID,
+        BRIDGE_SKIP_NO_EVENTS,
         BRIDGE_SKIP_AMBIGUOUS,
         BRIDGE_SKIP_PENDING, /* the event is not settled yet; the skip stays in force for this delivery */
         BRIDGE_SKIP_RESULTS,

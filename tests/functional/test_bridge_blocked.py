@@ -77,6 +77,22 @@ def test_a_history_is_kept_while_a_standby_has_the_event(bus, api, start_bridge)
     assert int(back.headers['x-celadon-attempt']) > 3
 
 
+def test_skip_says_why_an_event_is_not_blocking(bus, api, start_bridge):
+    api.respond = lambda request: 500
+    admin = Admin(start_bridge(config(bus, api, on_block='wait'), services=False).ready())
+
+    def refusal(event_id):
+        refused = run_program('bridge', 'skip', '--admin', admin.address.removeprefix('http://'), event_id)
+        assert refused.returncode == 1
+        return refused.stderr
+
+    assert 'may be a standby' in refusal('pay-1')
+    pay(bus, 'a', 'pay-1')
+    api.answered.wait_for(1)
+    assert 'not blocking yet' in refusal('pay-1')
+    assert 'not processing an event with this id' in refusal('pay-11')
+
+
 @pytest.mark.parametrize('on_block', ['wait', 'stop'])
 def test_a_blocking_event_is_reported_and_skipped(bus, api, start_bridge, tmp_path, on_block):
     api.respond = lambda request: 500 if request.key == "pay '1'" else 200
@@ -100,7 +116,7 @@ def test_a_blocking_event_is_reported_and_skipped(bus, api, start_bridge, tmp_pa
     assert admin.ask('/routes/ledger/skip', 'POST', json.dumps({'id': "pay '1'"}), {'Origin': 'http://localhost'}).status == 403
     assert admin.post('/routes/ledger/skip', b'pay-2').status == 400
     refused = run_program('bridge', 'skip', bridge.config_path, 'pay-2')
-    assert refused.returncode == 1 and 'another bridge' in refused.stderr
+    assert refused.returncode == 1 and 'has not been sent yet' in refused.stderr
     skipped = run_program('bridge', 'skip', bridge.config_path, "pay '1'", '--json')
     assert skipped.returncode == 0 and json.loads(skipped.stdout)['outcome'] == 'dead_letter'
 

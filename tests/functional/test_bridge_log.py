@@ -1,15 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
 """The bridge's log as text and as JSON."""
 
+import contextlib
+import hmac
 import json
 import re
+import resource
+import subprocess
 
 import pytest
 
 from oracle import notification
-from parts import Admin, Bridge, FileBus, bridge_config, route, value
+from parts import Admin, Bridge, FileBus, bridge_config, poll, process, program, route, run_program, value
+from parts.entry import Client, entry_config
 
-FOREIGN = 'a" status=200 \\ \x9b[2J\u2028ü'
+FOREIGN = 'a" status=200 \\ \x9b[2J\u2028\u202eü'
 
 
 def lines_about_a_dead_letter(tmp_path, api, log_format):
@@ -34,7 +39,7 @@ def test_every_line_is_a_json_object_with_the_pairs_as_members(tmp_path, api):
 @pytest.mark.parametrize('log_format', ['text', 'json'])
 def test_no_control_character_of_an_event_reaches_the_log(tmp_path, api, log_format):
     text = ''.join(lines_about_a_dead_letter(tmp_path, api, log_format))
-    assert '[2J' in text and not re.search('[\x00-\x1f\x7f-\x9f\u2028]', text)
+    assert '[2J' in text and not re.search('[\x00-\x1f\x7f-\x9f\u2028\u202e]', text)
 
 
 def test_an_audit_log_has_the_final_outcome_of_every_event_in_a_burst(tmp_path, api, start_bridge):
@@ -70,3 +75,63 @@ def test_an_audit_log_has_every_accepted_request_and_counts_the_errors_that_it_s
     assert [text.rpartition(' id=')[2] for text in lines if ' status=202 ' in text] == ids
     assert sum(' status=404 ' in text for text in lines) == errors - suppressed
     assert sum(int(line.text.removeprefix('id=BRIDGE-REQUEST-INFO suppressed=')) for line in bridge.lines('BRIDGE-LOG-SUPPRESSED')) == suppressed
+
+
+def test_a_refused_webhook_is_logged_and_listed_without_its_body_or_secret(tmp_path, ask):
+    hooks = {'name': 'hooks', 'from': {'http': {'path': '/hooks', 'auth': {'bearer': 'env:TOKEN'}}}, 'match': ['json:/repository exists'],
+             'to': {'exchange': 'amq.topic', 'routing_key': '{json:/repository}.push'}}
+    signed = {'name': 'signed', 'from': {'http': {'path': '/signed', 'signature': {'scheme': 'github', 'secrets': 'env:TOKEN'}}},
+              'to': {'queue': 'q', 'transform': {'jq': 'error(.card)'}}, 'max_message': 100}
+    bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), hooks, signed, admin={'listen': '127.0.0.1:0'}, environment={'TOKEN': 'secret-token'})
+    admin, token, body = Admin(bridge), {'Authorization': 'Bearer secret-token'}, b'{"repository": "secret.js", "card": "secret"}'
+    signature = {'X-Hub-Signature-256': f'sha256={hmac.new(b"secret-token", body, "sha256").hexdigest()}'}
+    assert [client.send(*request, **headers)[0] for *request, headers in (
+        ('/hooks', body, token), ('/hooks', b'{}', token), ('/hooks', b'{"repository": "a"}', token), ('/signed', body, signature),
+        ('/hooks', body, {}), ('/signed', b'{}', signature), ('/none', body, token),
+        ('/hooks?a=secret', body, token), ('/signed', b'x' * 101, signature))] == [400, 422, 404, 400, 401, 401, 404, 400, 413]
+    failures = admin.ask('/failures').json()[::-1]
+    top = run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
+    assert bridge.drain() == 0
+
+    lines = [line.raw for line in bridge.lines('BRIDGE-REQUEST')]
+    reasons = ['contains a dot', 'does not match', 'no queue is bound', 'transform failed', 'query string, which route hooks', 'max_message']
+    assert len(lines) == len(reasons) and all(' WARN ' in line and reason in line for line, reason in zip(lines, reasons))
+    assert [(one['route'], one['status'], one['what']) for one in failures] == [
+        ('hooks', 400, 'unprocessable'), ('hooks', 422, 'unmatched'), ('hooks', 404, 'no_queue'), ('signed', 400, 'unprocessable')]
+    assert 'contains a dot' in top and 'secret' not in f'{lines}{failures}{top}'
+
+
+def test_refusals_have_a_rate_limit_that_other_clients_cannot_use_up(tmp_path, ask):
+    bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), {'name': 'a', 'from': {'http': '/a'}, 'match': ['json:/a exists'], 'to': {'queue': 'q'}},
+                         admin={'listen': '127.0.0.1:0'})
+    admin, sent = Admin(bridge), {}
+    for path, log_id in ('/a?b=c', 'BRIDGE-REQUEST-INFO'), ('/a', 'BRIDGE-REQUEST-REFUSED'):
+        while not value(admin.metrics(), 'log_suppressed_total', id=log_id):
+            sent[path] = sent.get(path, 0) + len([client.send(path) for _ in range(50)])
+    suppressed = value(admin.metrics(), 'log_suppressed_total', id='BRIDGE-REQUEST-REFUSED')
+    assert bridge.drain() == 0
+    assert 100 <= sum(' status=422 ' in line.text for line in bridge.lines('BRIDGE-REQUEST')) == sent['/a'] - suppressed
+
+
+@pytest.mark.parametrize('room', [0, 50], ids=['between lines', 'within a line'])
+def test_a_full_disk_counts_every_lost_line_and_the_next_line_is_whole(tmp_path, room):
+    """A limit on the file's size stands for the full disk. The broker is in memory, so that the limit hits only the log."""
+    log, port, admin_port = tmp_path / 'log', process.free_port(), process.free_port()
+    (tmp_path / 'bridge.yaml').write_text(entry_config('memory://', port=port, log={'outcomes': 'all', 'format': 'json'},
+                                                       admin={'listen': f'127.0.0.1:{admin_port}'}))
+    with log.open('w') as stderr, contextlib.closing(Client(port)) as client, contextlib.closing(Client(admin_port)) as admin:
+        bridge = process.spawn([program(), 'bridge', tmp_path / 'bridge.yaml'], stderr=stderr, stdout=subprocess.DEVNULL,
+                               restore_signals=False)  # SIGXFSZ stays ignored
+        try:
+            poll(lambda: 'BRIDGE-READY' in log.read_text(), 'the start')
+            client.send('/orders')
+            resource.prlimit(bridge.pid, resource.RLIMIT_FSIZE, (log.stat().st_size + room, resource.RLIM_INFINITY))
+            assert [client.send('/orders')[0] for _ in range(20)] == [202] * 20
+            resource.prlimit(bridge.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+            last = client.send('/orders')[1]['id']
+            assert b'\nceladon_bridge_log_lost_total 20\n' in admin.send('/metrics', None, 'GET')[1]
+            lines = log.read_text().splitlines()
+        finally:
+            process.end(bridge)
+    assert json.loads(lines[-1]).items() >= {'field_id': last, 'lost_lines': 20}.items()
+    assert [len(line) for line in lines if not line.endswith('}')] == [room] * bool(room)

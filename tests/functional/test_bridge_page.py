@@ -4,6 +4,7 @@
 import json
 import os
 import pathlib
+import re
 import urllib.request
 
 import pytest
@@ -80,6 +81,36 @@ def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path
     browser.open(f'{admin.address}/')
     browser.wait_for(f'Limit {limit}', f'Isolation keys in trouble (1): "{HOSTILE}')
     assert browser.run('return document.title') == 'Celadon bridge'
+
+
+def test_both_views_show_dropped_and_refused_requests_a_failing_route_and_keys_in_reading_order(tmp_path, api, ask, browser):
+    api.respond = lambda request: 500
+    hooks = {'name': 'hooks', 'from': {'http': {'path': '/hooks', 'split': True}}, 'match': ['json:/key exists'], 'on_unmatched': 'ack',
+             'to': {'queue': 'q', 'properties': {'message_id': '{json:/key}'}}}
+    ledger = {'name': 'ledger', 'from': {'queue': 'q'}, 'to': {'url': api.url}, 'order': 'key', 'order_key': '{json:/key}', 'on_block': 'wait',
+              'order_block_max': '100ms'}
+    shop = {'name': 'shop', 'from': {'binding': {'exchange': 'amq.topic', 'queue': 'shop'}}, 'to': {'url': api.url}}
+    bus = FileBus(tmp_path / 'bus.db')
+    bridge, client = ask(bus.url(), hooks, ledger, shop, admin={'listen': '127.0.0.1:0'})
+    admin = Admin(bridge.ready())
+    browser.resize(1280)
+    browser.open(f'{admin.address}/')
+    browser.wait_for('hooks')
+    bus.publish(b'{}', exchange='amq.topic', key='a')
+    assert [client.send('/hooks', body)[0] for body in ('[{}, {}]', '[{}]', '{}')] == [202, 202, 400]
+    admin.wait_for('/routes/shop', lambda response: response.json()['failing'])
+    browser.wait_for('failing', 'the body is not a JSON array')
+    cells = browser.run("return [...[...document.querySelectorAll('#routes tr')].find(row => row.innerText.includes('/hooks')).cells].map(c => c.innerText)")
+    assert float(cells[3]) > 0 and (cells[4], cells[-1]) == ('0.0', '3')
+
+    assert client.send('/hooks', json.dumps([{}, {'key': 'a\u202eb'}]))[0] == 202
+    shown = browser.wait_for('order_key=a\\u202eb', "skip CONFIG 'a'$'\\xe2''")
+    top = run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
+    assert re.search(r'^shop +failing ', top, re.MULTILINE) and re.search(r'^hooks +1 +0 +0 +4$', top, re.MULTILINE)
+    assert 'skip CONFIG' in top and '\u202e' not in top + shown
+    assert admin.route('hooks').items() >= {'delivered': 3, 'dropped': 2, 'unmatched': 4}.items() and admin.route('shop')['state'] == 'runs'
+    browser.screenshot(tmp_path / 'page.png')
+    (tmp_path / 'top.txt').write_text(top)
 
 
 def test_in_a_window_of_1280_pixels_no_table_is_cut_off_and_a_time_takes_one_line(tmp_path, start_bridge, browser):
