@@ -26,12 +26,14 @@ typedef struct bridge_answer_count {
 
 typedef struct bridge_tally {
         unsigned refs;
-        bool paused;        /* by the operator */
-        bool refused;       /* a denial by the broker was logged, so the recovery will be logged too */
-        bool failing;       /* the latest response was a 5xx */
-        unsigned inflight;  /* requests without a response yet */
-        uint64_t unmatched; /* requests and elements that `on_unmatched: ack` has dropped */
-        uint64_t dropped;   /* requests with a 2xx response whose messages were all dropped */
+        bool paused;           /* by the operator */
+        bool refused;          /* a denial by the broker was logged, so the recovery will be logged too */
+        bool failing;          /* the latest response was a 5xx, and not because of a pause */
+        unsigned inflight;     /* requests without a response yet */
+        uint64_t unmatched;    /* requests and elements that `on_unmatched: ack` has dropped */
+        uint64_t dropped;      /* requests with a 2xx response whose messages were all dropped */
+        char refusal[256];     /* the status and reason of the latest refused request, or "" */
+        int64_t refused_at_ms; /* since 1970 */
         bridge_answer_count answers[BRIDGE_ANSWERS_MAX];
         unsigned answers_n;
         bridge_histogram phases[BRIDGE_ANSWER_PHASES];

@@ -99,7 +99,7 @@ def test_both_views_show_dropped_and_refused_requests_a_failing_route_and_keys_i
     bus.publish(b'{}', exchange='amq.topic', key='a')
     assert [client.send('/hooks', body)[0] for body in ('[{}, {}]', '[{}]', '{}')] == [202, 202, 400]
     admin.wait_for('/routes/shop', lambda response: response.json()['failing'])
-    browser.wait_for('failing', 'the body is not a JSON array')
+    browser.wait_for('failing', 'UTC: HTTP 400: the body is not a JSON array')
     cells = browser.run("return [...[...document.querySelectorAll('#routes tr')].find(row => row.innerText.includes('/hooks')).cells].map(c => c.innerText)")
     assert float(cells[3]) > 0 and (cells[4], cells[-1]) == ('0.0', '3')
 
@@ -107,10 +107,10 @@ def test_both_views_show_dropped_and_refused_requests_a_failing_route_and_keys_i
     shown = browser.wait_for('order_key=a\\u202eb', "skip CONFIG 'a'$'\\xe2''")
     top = run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
     assert re.search(r'^shop +failing ', top, re.MULTILINE) and re.search(r'^hooks +1 +0 +0 +4$', top, re.MULTILINE)
+    assert re.search(r'^hooks: latest refusal at .*Z: HTTP 400: the body is not a JSON array$', top, re.MULTILINE)
     assert 'skip CONFIG' in top and '\u202e' not in top + shown
     assert admin.route('hooks').items() >= {'delivered': 3, 'dropped': 2, 'unmatched': 4}.items() and admin.route('shop')['state'] == 'runs'
     browser.screenshot(tmp_path / 'page.png')
-    (tmp_path / 'top.txt').write_text(top)
 
 
 def test_in_a_window_of_1280_pixels_no_table_is_cut_off_and_a_time_takes_one_line(tmp_path, start_bridge, browser):
