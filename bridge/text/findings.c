@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/text/findings.h"
 
+#include <celadon/log.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -14,7 +15,10 @@ void bridge_find(bridge_findings *findings, bridge_gravity gravity, const char *
         vsnprintf(line + n, sizeof(line) - (size_t)n, format, arguments);
         va_end(arguments);
         findings->n[gravity]++;
-        findings->on_finding(gravity, line, findings->arg);
+        if (findings->log_id)
+                cel_warn(NULL, findings->log_id, "%s", line);
+        else
+                findings->on_finding(gravity, line, findings->arg);
 }
 
 const char *bridge_gravity_name(bridge_gravity gravity)

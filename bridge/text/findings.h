@@ -21,6 +21,7 @@ typedef struct bridge_findings {
         void (*on_finding)(bridge_gravity gravity, const char *line,
                            void *arg); /* `line` is valid during the call */
         void *arg;                     /* borrowed */
+        const char *log_id; /* static; findings become warnings with this id; NULL: `on_finding` gets them */
         unsigned n[BRIDGE_GRAVITIES_N];
         const char *broker;  /* borrowed; is put before what is told; NULL: there is only one */
         bool is_broker_away; /* it was not reached: who looks once more need not wait for it again */
