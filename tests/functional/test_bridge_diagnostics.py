@@ -13,8 +13,9 @@ import pytest
 import yaml
 
 from oracle import notification
-from parts import PATIENCE_S, Admin, FileBus, bridge_config, poll, program, route, run_program
+from parts import PATIENCE_S, Admin, FileBus, bridge_config, poll, process, program, route, run_program
 from parts.admin import value
+from parts.proxy import AmqpProxy
 from parts.rabbitmq import PASSWORD, USER
 
 SINGLE = {'x-single-active-consumer': True}
@@ -246,17 +247,18 @@ def test_notes_name_a_fourth_route_instead_of_counting_one_more(tmp_path, api, s
 
 
 def test_a_management_api_that_denies_the_user_is_wrong_only_if_it_was_asked_for(bus):
-    """doctor tries the default port of the URL's first host, so a stand-in listens there, at a loopback address of its own."""
+    """doctor tries the default port of the URL's first working host, so a stand-in listens there, at a loopback address of its own."""
     class Denying(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_error(401)
 
     host = f'127.1.{os.getpid() // 256 % 256}.{os.getpid() % 256}'
-    doctor = 'doctor', '--url', bus.url().replace('://', f'://{USER}:{PASSWORD}@{host}:15672,')
-    with http.server.ThreadingHTTPServer((host, 15672), Denying) as server:
-        Denying.timeout = 0.5  # ends the AMQP handshake, so that doctor connects to the second host
+    with AmqpProxy(bus.broker.port, host=host) as proxy, http.server.ThreadingHTTPServer((host, 15672), Denying) as server:
+        down = f'127.0.0.1:{process.free_port()}'
+        doctor = 'doctor', '--url', bus.url(host=f'{down},{host}', port=proxy.port)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
+            assert f'host {down}: ' in findings('risk', *doctor)
             assert 'management API' in findings('unseen', *doctor)
             assert 'management API' in findings('wrong', *doctor, '--management', f'http://{host}:15672')
         finally:

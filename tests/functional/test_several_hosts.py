@@ -73,7 +73,7 @@ def test_the_driver_warns_of_hosts_that_inherit(caplog, hosts, heirs):
 
 # --- Checks of each host ---
 
-COMMANDS = 'bridge check --online', 'bridge doctor', 'doctor'
+COMMANDS = 'bridge check --online', 'bridge doctor'
 
 
 @pytest.mark.parametrize('command', COMMANDS)

@@ -148,13 +148,13 @@ class _Pair:
 
 
 class AmqpProxy:
-    def __init__(self, broker_port, port=None):
+    def __init__(self, broker_port, port=None, host='127.0.0.1'):
         self._broker_port = broker_port
         self._rules = []
         self._lock = threading.Lock()
         self._pairs = []
         self.port = port or process.free_port()
-        self._listener = Listener(socket.AF_INET, ('127.0.0.1', self.port), self._on_connection)
+        self._listener = Listener(socket.AF_INET, (host, self.port), self._on_connection)
 
     def __enter__(self):
         return self
