@@ -4,11 +4,12 @@
  * what it has not freed at the end of the run is a leak.
  *
  * The linker puts the functions __wrap_X here in the place of X, wherever a process of its own would differ from a party. */
+#include "bridge/bridge.h" /* first, because its parameters named `event` would shadow the simulator's type */
+
 #include "simulation.h"
 
 #include "../support/failing_malloc.h"
 #include "base/assert.h"
-#include "bridge/bridge.h"
 #include "rt/task.h"
 
 #include <netdb.h>
