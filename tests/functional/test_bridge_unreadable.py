@@ -65,6 +65,11 @@ def test_an_event_is_dead_lettered_if_its_match_cannot_be_evaluated(deliver, oth
     assert [(reason, 'a condition cannot be evaluated' in error) for reason, error in dead] == [('unprocessable', True)] * 3
 
 
+def test_the_dead_letter_remains_if_another_route_delivers_the_event(deliver):
+    requests, dead = deliver([{}, {'match': ['json:/kind glob order*']}], {'kind': '\0order'})
+    assert (len(requests), [reason for reason, _ in dead]) == (1, ['unprocessable'])
+
+
 def test_a_body_that_cannot_be_decompressed_is_not_a_missing_field(deliver):
     requests, dead = deliver([{'match': ['body glob order*']}, {'match': ['body eq other']}], b'\x1f\x8b\x08 broken', content_encoding='gzip')
     assert (requests, [(reason, 'a condition needs to read the body' in error) for reason, error in dead]) == ([], [('unprocessable', True)])
