@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         const char *text = (const char *)data;
         json_t *whole = json_loadb(text, n, JSON_ALLOW_NUL, NULL);
         cel_message raw = {.content_type = "application/cloudevents+json", .body = text, .body_bytes = n};
-        cel_notification came = {.message = whole, .text = text, .text_bytes = n, .raw = &raw};
+        cel_notification came = {.body = text, .body_bytes = n, .text = text, .text_bytes = n, .raw = &raw};
         bridge_cloudevent_in in;
 
         if (whole && bridge_cloudevent_read(&came, &in) > 0) {
