@@ -28,7 +28,8 @@ int bridge_make_request(cel_ctx *ctx, bridge_delivery *d, const bridge_event *ev
 /* Read what a parked event says of its attempts. Returns how long it still has to wait, which is 0 for any other event. */
 int64_t bridge_restore(bridge_delivery *d);
 
-/* Note the event's key where no request is made of it: for its dead letter, or because it waits elsewhere. */
+/* Note the event's key where no request is made of it: for its dead letter, or because it waits elsewhere. Also frees the parsed
+ * JSON, because a wait follows. */
 void bridge_note_key(bridge_delivery *d, const bridge_event *event);
 
 /* Handle it for one route, which it may not match. Returns as bridge_deliver(). */

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The inside of a cel_memory_limit, for those that hold something. All of them are on one loop. A limit that is NULL has room for
- * everything. */
+ * The inside of a cel_memory_limit. All users of a limit are on one loop. A limit that is NULL allows everything.
+ *
+ * Design notes. Listeners and RPC servers draw on one pool, which is the limit without a reserve. A user that holds memory must leave a third as
+ * much free, so one user gets three quarters of the pool. A user that holds nothing may take the rest, and the other users wait until it has.
+ *
+ * The reserve is for responses and for scratch: memory that a handler frees before it waits, such as parsed JSON. One task runs at a time, so
+ * only the largest scratch counts. */
 #ifndef CEL_BASE_MEMORY_LIMIT_H
 #define CEL_BASE_MEMORY_LIMIT_H
 
@@ -11,11 +16,11 @@
 #include <celadon/memory_limit.h>
 #include <stdbool.h>
 
-/* What it is held for. Each has a part of the limit, so that none keeps the others from coming to an end. */
+enum { CEL__HANDLER_BYTES = 16 * 1024 }; /* a stack and a request, whatever the message */
+
 typedef enum cel__memory_use {
         CEL__MEMORY_WAITING, /* messages that have come: their bodies */
         CEL__MEMORY_HANDLED, /* messages, and all that is made of them */
-        CEL__MEMORY_LARGE,   /* one of these, for which there would be no room among the others for long */
         CEL__MEMORY_RESPONSES,
         CEL__MEMORY_SPARE, /* what can be given up: it has the room that messages leave */
         CEL__MEMORY_USES_N,
@@ -49,7 +54,11 @@ struct cel_memory_limit {
         cel__list spares;  /* of cel__memory_spare.node; the one that was kept first is given up first */
         /* The one that may grow although the others have all of their part; NULL: none does. */
         const cel__memory_share *beyond;
-        bool large_waits; /* a large message has found no room, so small ones leave its part to it */
+        const cel__memory_waiter *starved; /* a waiting user that holds nothing; NULL: none */
+        size_t wanted;                     /* the free memory that `starved` needs */
+        size_t scratch;                    /* see cel__memory_count_scratch() */
+        unsigned scratch_n;
+        size_t untrimmed; /* bytes that were charged since the last malloc_trim() */
 };
 
 void cel__memory_waiter_init(cel__memory_waiter *waiter, void (*on_free)(cel__memory_waiter *waiter));
@@ -63,11 +72,16 @@ size_t cel__memory_for_message(size_t n);
 /* The most that one may take. */
 size_t cel__memory_message_max(const cel_memory_limit *limit);
 
-/* Is there room for another one of `bytes`? A bit more for the `first` one of a user, and always if there is no other. If not,
- * `waiter` is told. */
-bool cel__memory_may_wait(cel_memory_limit *limit, size_t bytes, bool first, cel__memory_waiter *waiter);
-bool cel__memory_may_be_handled(cel_memory_limit *limit, size_t bytes, bool first, cel__memory_use *ret_use,
-                                cel__memory_waiter *waiter);
+/* May a user that holds `own` bytes take `more` bytes for a message, whose handler needs `scratch`? If not, `waiter` is told when memory is freed,
+ * and must then call cel__memory_stop_waiting(). */
+bool cel__memory_may_grow(cel_memory_limit *limit, cel__memory_use use, size_t own, size_t more,
+                          size_t scratch, cel__memory_waiter *waiter);
+
+/* Other users need not leave memory to `waiter` any more. */
+void cel__memory_stop_waiting(cel_memory_limit *limit, cel__memory_waiter *waiter);
+
+/* A handler with a scratch of `bytes` starts (`change` is 1) or ends (-1). */
+void cel__memory_count_scratch(cel_memory_limit *limit, size_t bytes, int change);
 
 /* A message is not kept. Tells so, every ten seconds at most. */
 void cel__memory_note_full(cel_memory_limit *limit, cel_time now);

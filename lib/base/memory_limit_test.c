@@ -25,36 +25,33 @@ static cel_memory_limit *make(user *u)
         return limit;
 }
 
-/* Have as many bytes wait as there is room for, or be handled, one by one. */
-static size_t wait_for_all(cel_memory_limit *limit, bool first, user *u)
+/* One user takes byte after byte until it is refused. Returns the bytes. */
+static size_t take_all(cel_memory_limit *limit, user *u)
 {
         size_t n = 0;
 
-        for (; cel__memory_may_wait(limit, 1, first, &u->waiter); n++)
-                cel__memory_hold(limit, CEL__MEMORY_WAITING, 1, 0);
+        for (; cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, n, 1, 0, &u->waiter); n++)
+                cel__memory_hold(limit, CEL__MEMORY_HANDLED, 1, 0);
         return n;
 }
 
-static size_t handle_all(cel_memory_limit *limit, bool first, user *u)
+static void release_all(cel_memory_limit *limit, user *u)
 {
-        cel__memory_use use;
-        size_t n = 0;
-
-        for (; cel__memory_may_be_handled(limit, 1, first, &use, &u->waiter) && use == CEL__MEMORY_HANDLED;
-             n++)
-                cel__memory_hold(limit, use, 1, 0);
-        return n;
+        cel__memory_stop_waiting(limit, &u->waiter);
+        cel__memory_waiter_fini(&u->waiter);
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, limit->bytes[CEL__MEMORY_HANDLED]);
+        cel_memory_limit_free(limit);
 }
 
-TEST(all_that_is_held_together_is_no_more_than_the_limit)
+TEST(each_user_gets_three_quarters_of_the_rest_and_all_stay_within_the_limit)
 {
+        static const size_t shares[] = {98, 24, 6, 2, 0};
         user u = {.told = 0};
         cel_memory_limit *limit = make(&u);
         cel__memory_share most = {.limit = limit}, last = {.limit = limit};
-        CHECK_INT(wait_for_all(limit, false, &u), 20);
-        CHECK_INT(wait_for_all(limit, true, &u), 10);
-        CHECK_INT(handle_all(limit, false, &u), 90);
-        CHECK_INT(handle_all(limit, true, &u), 10);
+
+        for (size_t i = 0; i < sizeof(shares) / sizeof(shares[0]); i++)
+                CHECK_INT(take_all(limit, &u), shares[i]);
         CHECK(cel__memory_share_grow(&most, 10, &u.waiter));
         CHECK(cel__memory_share_grow(&last, cel_memory_limit_response_max(limit, 0), &u.waiter));
         CHECK(!cel__memory_share_grow(&most, 11, &u.waiter));
@@ -64,45 +61,54 @@ TEST(all_that_is_held_together_is_no_more_than_the_limit)
         CHECK_INT(u.told, 1);
         cel__memory_share_fini(&most);
         CHECK_INT(u.told, 1); /* it was not refused again */
-        cel__memory_hold(limit, CEL__MEMORY_WAITING, 0, 30);
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 100);
-        cel_memory_limit_free(limit);
+        release_all(limit, &u);
 }
 
-TEST(small_messages_leave_its_part_to_a_large_one)
+TEST(other_users_leave_freed_memory_to_a_user_that_holds_nothing)
 {
-        user u = {.told = 0};
+        user u = {.told = 0}, starved = {.told = 0};
         cel_memory_limit *limit = make(&u);
-        cel__memory_use use;
 
-        handle_all(limit, true, &u);
-        CHECK(!cel__memory_may_be_handled(limit, 50, false, &use, &u.waiter));
-        CHECK(!cel__memory_may_be_handled(limit, 50, true, &use, &u.waiter));
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 50);
-        CHECK_INT(u.told, 1);
-        CHECK(!cel__memory_may_be_handled(limit, 1, false, &use, &u.waiter));
-        CHECK(cel__memory_may_be_handled(limit, 50, true, &use, &u.waiter));
-        CHECK_INT(use, CEL__MEMORY_LARGE);
-        cel__memory_hold(limit, use, 50, 0);
-        CHECK(!cel__memory_may_be_handled(limit, 50, true, &use, &u.waiter));
-        cel__memory_hold(limit, CEL__MEMORY_LARGE, 0, 50);
+        cel__memory_waiter_init(&starved.waiter, tell);
+        take_all(limit, &u);
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 60, 0, &starved.waiter));
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 28);
+        CHECK_INT(starved.told, 1);
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 70, 1, 0, &u.waiter));
+        cel__memory_stop_waiting(limit, &starved.waiter);
         CHECK_INT(u.told, 2);
-        CHECK(cel__memory_may_be_handled(limit, 50, true, &use, &u.waiter));
-        CHECK(cel__memory_may_be_handled(limit, 1, false, &use, &u.waiter));
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 50);
-        cel_memory_limit_free(limit);
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 60, 0, &starved.waiter));
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 70, 1, 0, &u.waiter));
+        release_all(limit, &u);
 }
 
-TEST(one_message_waits_however_large)
+TEST(only_the_largest_scratch_is_reserved)
 {
         user u = {.told = 0};
         cel_memory_limit *limit = make(&u);
 
-        CHECK(cel__memory_may_wait(limit, 1000, false, &u.waiter)); /* it is here already */
+        cel__memory_count_scratch(limit, 60, 1);
+        cel__memory_count_scratch(limit, 50, 1);
+        CHECK_INT(take_all(limit, &u), 75);
+        cel__memory_count_scratch(limit, 60, -1);
+        cel__memory_count_scratch(limit, 50, -1);
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 75, 1, 0, &u.waiter));
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 75, 1, 60, &u.waiter));
+        release_all(limit, &u);
+}
+
+TEST(one_message_waits_and_is_handled_however_large)
+{
+        user u = {.told = 0};
+        cel_memory_limit *limit = make(&u);
+
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 1000, 0,
+                                   &u.waiter)); /* it is here already */
         cel__memory_hold(limit, CEL__MEMORY_WAITING, 1000, 0);
-        CHECK(!cel__memory_may_wait(limit, 1, true, &u.waiter));
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 1, 0, &u.waiter));
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 1, 0, &u.waiter));
         cel__memory_hold(limit, CEL__MEMORY_WAITING, 0, 1000);
-        cel_memory_limit_free(limit);
+        release_all(limit, &u);
 }
 
 static void keep_line(cel_log_level level, const char *line, void *last)
@@ -169,14 +175,13 @@ TEST(what_is_kept_for_later_is_given_up_for_messages_the_oldest_first)
 
         for (unsigned i = 0; i < 4; i++) {
                 cel__memory_spare_init(&spares[i].spare, give_up);
-                cel__memory_keep(limit, &spares[i].spare, 30);
+                cel__memory_keep(limit, &spares[i].spare, 40);
         }
         CHECK(spares[0].given_up && !spares[1].given_up); /* there is room for three */
         cel__memory_unkeep(limit, &spares[1].spare);
-        CHECK_INT(cel_memory_limit_bytes(limit), 60);
+        CHECK_INT(cel_memory_limit_bytes(limit), 80);
 
-        CHECK_INT(handle_all(limit, true, &u), 100); /* as many as without spares */
+        CHECK_INT(take_all(limit, &u), 98); /* as many as without spares */
         CHECK(!spares[1].given_up && spares[2].given_up && spares[3].given_up);
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 100);
-        cel_memory_limit_free(limit);
+        release_all(limit, &u);
 }

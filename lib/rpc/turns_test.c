@@ -247,7 +247,7 @@ TEST(what_others_hold_leaves_no_room_until_they_let_go_of_it)
         w.options.memory = limit;
         world_start(&w);
         cel_rpc_server_pause(w.server);
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 30 * 1000, 0);
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 40 * 1000, 0);
         world_ask(&w, "few", ""); /* the first one may use what others leave */
         world_ask(&w, "few", "");
         CHECK_STR(w.bus.settled, "--");
@@ -255,7 +255,7 @@ TEST(what_others_hold_leaves_no_room_until_they_let_go_of_it)
         cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 1000); /* not enough */
         fixture_settle(&w.f);
         CHECK_STR(w.bus.settled, "--");
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 29 * 1000);
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 39 * 1000);
         fixture_settle(&w.f);
         CHECK_STR(w.bus.settled, "-q");
         resume(&w);

@@ -126,7 +126,9 @@ def test_a_blocked_key_that_fills_mem_max_stalls_visibly_and_keeps_the_order(bus
     ledger.failing = {0}
     ledger.publish(bus, [number % 2 for number in range(count)], 'x' * 64 * KIB)
     active, standby = (start_bridge(config(bus.url(), ledger, f'{mib}MiB', prefetch=5000), services=False).ready() for _ in range(2))
-    active.wait_log('BRIDGE-ORDER-MEMORY')
+    poll(lambda: active.lines('BRIDGE-ORDER-MEMORY') or standby.lines('BRIDGE-ORDER-MEMORY'), 'a stall')
+    if not active.lines('BRIDGE-ORDER-MEMORY'):  # each resubscription activates the other bridge
+        active, standby = standby, active
     wait_held(active, count - len(ledger.accepted))
     ledger.failing = set()
     ledger.wait_for(count // 2)
