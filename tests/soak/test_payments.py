@@ -291,6 +291,8 @@ def test_planned_restarts_page_nobody_and_payments_outlast_a_killed_node(cluster
 
 @pytest.mark.skipif(not FULL, reason='waits for heartbeat timeouts')
 def test_payments_outlast_a_frozen_bridge_and_a_frozen_node_with_short_timeouts(cluster):
+    for node in cluster.nodes:
+        node.evaluate('net_kernel:set_net_ticktime(20, 0)')  # this test is the last on the cluster
     with open_shop(cluster, url_options='&heartbeat_timeout_threshold=15', timeout='7s') as shop:
         with shop.traffic(), shop.replicas.bridges[0].suspended(), shop.others_continue('frozen bridge', limit=FROZEN_S_MAX):
             shop.payments.send(SMALL_ACCOUNTS, 20)
