@@ -38,7 +38,8 @@ spec:
             timeoutSeconds: 5
           resources:
             requests: {cpu: 100m, memory: 64Mi}
-            limits: {memory: 256Mi} # `mem_max`, 128 MiB by default, 80 MiB for inbound routes, and 32 MiB
+            # `mem_max`, 128 MiB by default, 80 MiB for inbound routes, and 32 MiB; for each route with jq, add 150 times its `max_message`, at most 1Gi
+            limits: {memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
