@@ -13,11 +13,11 @@ NODES = 3
 class Cluster:
     """`nodes` are RabbitMQs. Each can be killed, started, suspended; mend() brings all of them back."""
 
-    def __init__(self, **options):
-        """`options` are those of RabbitMQ."""
+    def __init__(self, settings='', **options):
+        """`settings` are lines of rabbitmq.conf, and `options` are those of RabbitMQ."""
         names = [RabbitMQ.new_name() for _ in range(NODES)]
-        settings = ''.join(f'cluster_formation.classic_config.nodes.{number} = {name}\n'
-                           for number, name in enumerate(names, 1))
+        settings += ''.join(f'cluster_formation.classic_config.nodes.{number} = {name}\n'
+                            for number, name in enumerate(names, 1))
         self._realm = Realm('cluster_formation.peer_discovery_backend = classic_config\n' + settings)
         self.nodes = [RabbitMQ(name, self._realm, **options) for name in names]
         self._vhosts = itertools.count(1)

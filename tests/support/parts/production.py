@@ -85,8 +85,8 @@ def _binaries(*words):
 class Production(Cluster):
     """`ca_file` verifies every node's `tls_port`, under the host name `localhost`."""
 
-    def __init__(self):
-        super().__init__(version=releases.NEWEST, frugal=True)
+    def __init__(self, settings=''):
+        super().__init__(settings, version=releases.NEWEST, frugal=True)
         self.ca_file = pathlib.Path(process.make_folder(), 'ca.pem')
         self.ca_file.write_text(''.join(pathlib.Path(node.certificates.ca).read_text() for node in self.nodes))
 
@@ -106,15 +106,15 @@ class Production(Cluster):
 class ProductionVhost(ClusterVhost):
     _users = itertools.count(1)
 
-    def add_bridge_user(self, routes, password=PASSWORD):
-        """Add a user with exactly the manual's permissions for these routes, and return the user's name."""
+    def add_limited_user(self, permissions, password=PASSWORD):
+        """Add a user with these patterns for configure, write and read, and return the user's name."""
         user = f'bridge-{next(self._users)}'
         self.broker.change(f'rabbit_auth_backend_internal:add_user({_binaries(user, password, "test")})')
-        self.broker.change(f'rabbit_auth_backend_internal:set_permissions({_binaries(user, self.name, *manual_permissions(routes), "test")})')
+        self.broker.change(f'rabbit_auth_backend_internal:set_permissions({_binaries(user, self.name, *permissions, "test")})')
         return user
 
     def bridge_url(self, routes):
         """The transport URL for a bridge with these routes. Each host has the credentials, as earlier releases require."""
-        user = self.add_bridge_user(routes)
+        user = self.add_limited_user(manual_permissions(routes))
         hosts = ','.join(f'{user}:{PASSWORD}@localhost:{node.tls_port}' for node in self._cluster.nodes)
         return f'amqps://{hosts}/{self.name}?ssl_ca_file={self._cluster.ca_file}'
