@@ -3,7 +3,7 @@
  * The inside of a cel_memory_limit. All users of a limit are on one loop. A limit that is NULL allows everything.
  *
  * Design notes. Listeners and RPC servers draw on one pool, which is the limit without a reserve. A user that holds memory must leave a third as
- * much free, so one user gets three quarters of the pool. A user that holds nothing may take the rest, and the other users wait until it has.
+ * much free, so one user gets three quarters of the pool. A user that holds nothing may take the rest, and large users wait until it has.
  *
  * The reserve is for responses and for scratch: memory that a handler frees before it waits, such as parsed JSON. One task runs at a time, so
  * only the largest scratch counts. */

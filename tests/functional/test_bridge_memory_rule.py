@@ -18,15 +18,20 @@ BLOCKING = {'order': 'key', 'order_key': '{json:/account}', 'on_block': 'wait', 
 
 
 class HeldApi:
-    """Responds to the account "held" after `release`, to the account "last" after `end`, and to other accounts immediately."""
+    """Responds to the account "held" after `release`, to the account "last" after `end`, and to other accounts immediately.
+    The first request of the account "fail" gets a 504."""
 
     def __init__(self):
         self.release, self.end, self.held, self.accepted = threading.Event(), threading.Event(), [], []
+        self.failures = [504]
         self.server = FaultServer(self.serve)
 
     def serve(self, visit):
         while True:
             request = visit.read()
+            if request.body.startswith(b'{"account":"fail"') and self.failures:
+                visit.answer(request, self.failures.pop())
+                continue
             for account, gate in (b'held', self.release), (b'last', self.end):
                 if request.body.startswith(b'{"account":"%s"' % account):
                     self.held.append(len(request.body))
@@ -66,7 +71,8 @@ def make_start(bus, held_api, start_bridge):
                 channel.queue_declare(name, durable=True, auto_delete=False)
         to = {'url': held_api.server.url, 'timeout': '5m'}
         routes = [{'name': name, 'from': {'queue': name}, 'to': to, **settings} for name, settings in routes.items()]
-        return start_bridge(bridge_config(bus.url(), *routes, mem_max=f'{mem_max}MiB', admin={'listen': '127.0.0.1:0'}), services=False).ready()
+        return start_bridge(bridge_config(bus.url(), *routes, mem_max=f'{mem_max}MiB', admin={'listen': '127.0.0.1:0'}, park={'ladder': ['1s']}),
+                            services=False).ready()
     return start
 
 
@@ -133,11 +139,16 @@ def test_mixed_sizes_on_several_routes_stay_within_mem_max(bus, held_api, start,
 
 
 def test_a_route_that_is_full_of_large_events_leaves_another_route_its_concurrency_and_its_largest_event(bus, held_api, start):
-    bridge = start(128, dead=BLOCKING, healthy={'concurrency': 16}, large={})
+    """The JSON event returns from a delay queue. The route "starved" never gets the memory for its compressed copy."""
+    bridge = start(128, dead=BLOCKING, healthy={'concurrency': 16}, large={'hold_max': '100ms', 'backoff': {'base': '1s'}},
+                   starved={'to': {'url': held_api.server.url, 'compression': 'gzip'}})
     fill(bus, bridge, 'dead', event('held', 1400 * KIB), 8)
-    publish(bus, 'large', [event('free', 16 * MIB - KIB, is_dense=False), event('free', 2 * MIB)])
+    publish(bus, 'large', [event('free', 16 * MIB - KIB, is_dense=False), event('fail', 2 * MIB)])
     poll(lambda: len(held_api.accepted) == 2, 'the largest events')
-    publish(bus, 'healthy', [event('held', 250 * KIB)] * 32)
+    assert Admin(bridge).route('large')['parked'] == 1
+    publish(bus, 'starved', [event('free', 15 * MIB, is_dense=False)])
+    poll(lambda: is_waiting(bridge, 'starved'), 'a route without memory')
+    publish(bus, 'healthy', [event('held', 250 * KIB)] * 16)
     poll(lambda: len(held_api.held) == 1 + 16, '16 requests in flight')
 
 
