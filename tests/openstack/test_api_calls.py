@@ -87,11 +87,16 @@ class Site:
             if role['name'] in ('admin', 'service'):
                 admin.send('PUT', 'identity', f'/projects/{project}/users/{self.bridge_user}/roles/{role["id"]}')
         cloud.make('first', THINGS)
-        first = admin.read_server(admin.send('GET', 'compute', '/servers')['servers'][0]['id'])
-        self.servers = [first['id'], *(admin.create('compute', '/servers', 'server', name='more', imageRef=first['image']['id'],
-                                                    flavorRef=first['flavor']['id'], networks='none') for _ in range(EVENTS - 1))]
-        poll(lambda: all(admin.read_server(server)['status'] == 'ACTIVE' for server in self.servers), 'the servers', START_S)
+        self._first = admin.read_server(admin.send('GET', 'compute', '/servers')['servers'][0]['id'])
+        admin.send('PUT', 'compute', f'/os-quota-sets/{self._first["tenant_id"]}', {'quota_set': {'instances': -1, 'cores': -1}})
+        self.servers = [self._first['id'], *(self.boot() for _ in range(EVENTS - 1))]
         self.transport = oslo_messaging.get_rpc_transport(cfg.CONF, bus.url())
+
+    def boot(self):
+        server = self.admin.create('compute', '/servers', 'server', name='more', imageRef=self._first['image']['id'],
+                                   flavorRef=self._first['flavor']['id'], networks='none')
+        poll(lambda: self.admin.read_server(server)['status'] == 'ACTIVE', 'a server that has booted', START_S)
+        return server
 
     def client(self, topic):
         return oslo_messaging.get_rpc_client(self.transport, oslo_messaging.Target('cloud', topic), timeout=START_S)
@@ -115,11 +120,10 @@ class Site:
         """Stop the bridges when they have delivered everything. Returns the dead letters by route."""
         def is_idle():
             return not any(queue.ready or queue.unacked for name, queue in self.bus.queues().items()
-                           if name.startswith(('celadon.', 'power', 'metadata')) and not name.startswith('celadon.dead.'))
+                           if name.startswith(('celadon.', 'power', 'metadata')) and not name.startswith(('celadon.dead.', 'celadon.try.')))
 
         poll(is_idle, 'empty queues', START_S)
         assert [bridge.drain() for bridge in bridges] == [0] * len(bridges)
-        assert is_idle()
         letters = {name.removeprefix('celadon.dead.'): self.bus.empty(name) for name in self.bus.queues() if name.startswith('celadon.dead.')}
         return {route: len(some) for route, some in letters.items() if some}
 
@@ -130,13 +134,13 @@ class Site:
 
 
 class Batch:
-    """EVENTS events for each route of the page, except the route for calls."""
+    """Events for each route of the page, except the route for calls: one new server, and EVENTS of each other kind."""
 
     def __init__(self, site):
         self._site, admin = site, site.admin
         self._projects = [admin.create('identity', '/projects', 'project', name=uuid.uuid4().hex) for _ in range(EVENTS)]
         self._networks = [admin.create('network', '/v2.0/networks', 'network') for _ in range(EVENTS)]
-        self._ports, self._statuses = [], {}
+        self._new_server, self._ports, self._statuses = site.boot(), [], {}
         for network, server in zip(self._networks, site.servers):
             self._ports.append(admin.create('network', '/v2.0/ports', 'port', network_id=network, device_id=server, device_owner='compute:nova'))
             admin.send('PUT', 'network', f'/v2.0/ports/{self._ports[-1]}', {'port': {'name': 'renamed'}})
@@ -149,7 +153,8 @@ class Batch:
         count = self._site.count_requests
         return [*(count('nova-api', f'Creating event network-changed:{port}') for port in self._ports),
                 *(count('nova-api', rf'(wsgi\.server|pid:).*PUT /v2.1/os-quota-sets/{project}') for project in self._projects),
-                *(count('neutron', f'PUT /v2.0/networks/{network}{end} ') for network in self._networks for end in ('', '/tags/unreviewed'))]
+                *(count('neutron', f'PUT /v2.0/networks/{network} ') for network in self._networks),
+                count('nova-api', rf'(wsgi\.server|pid:).*PUT /v2.1/servers/{self._new_server}/tags/unreviewed')]
 
     def _read_groups(self, project):
         return self._site.admin.send('GET', 'identity', f'/groups?name=members-{project}')['groups']
@@ -165,7 +170,8 @@ class Batch:
             assert admin.send('GET', 'compute', f'/os-quota-sets/{project}')['quota_set']['instances'] == 25
         for network in self._networks:
             found = admin.send('GET', 'network', f'/v2.0/networks/{network}')['network']
-            assert (found['name'], found['description'], found['tags']) == ('renamed', 'changed by admin', ['unreviewed'])
+            assert (found['name'], found['description']) == ('renamed', 'changed by admin')
+        assert admin.read_server(self._new_server)['tags'] == ['unreviewed']
 
 
 @pytest.fixture(scope='module')
@@ -242,12 +248,16 @@ def test_a_revoked_token_is_renewed(site):
         assert site.settle(bridges) == {}
 
 
-def test_without_its_precautions_a_route_triggers_itself_and_a_tag_is_rejected(site):
-    careless = EXAMPLES[2].replace(', json:/_context_user_name ne celadon', '').replace("      transform: {jq: 'null'}\n", '')
-    with site.run_bridges([careless]) as (bridge,):
+def test_a_route_that_does_not_ignore_its_own_user_triggers_itself(site):
+    with site.run_bridges([EXAMPLES[2].replace(', json:/_context_user_name ne celadon', '')]) as (bridge,):
         network = site.admin.create('network', '/v2.0/networks', 'network')
         site.admin.send('PUT', 'network', f'/v2.0/networks/{network}', {'network': {'name': 'renamed'}})
         poll(lambda: site.count_requests('neutron', f'PUT /v2.0/networks/{network} ') > 5, 'a loop', START_S)
         assert bridge.drain() == 0
-    with site.run_bridges() as bridges:
-        assert site.settle(bridges) == {'tag': 1}
+
+
+def test_nova_rejects_a_tag_with_a_notification_as_its_body(site):
+    with site.run_bridges([EXAMPLES[0].replace("      transform: {jq: 'null'}\n", '')]):
+        site.boot()
+        letter, = site.bus.take('celadon.dead.tag', 1)
+        assert letter.headers['x-celadon-status'] == 400
