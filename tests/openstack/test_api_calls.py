@@ -116,13 +116,16 @@ class Site:
     def count_requests(self, service, pattern):
         return sum(bool(re.search(pattern, line)) for line in self.cloud.root.logs[service].items())
 
-    def settle(self, bridges):
-        """Stop the bridges when they have delivered everything. Returns the dead letters by route."""
+    def wait_until_idle(self):
         def is_idle():
             return not any(queue.ready or queue.unacked for name, queue in self.bus.queues().items()
                            if name.startswith(('celadon.', 'power', 'metadata')) and not name.startswith(('celadon.dead.', 'celadon.try.')))
 
         poll(is_idle, 'empty queues', START_S)
+
+    def settle(self, bridges):
+        """Stop the bridges when they have delivered everything. Returns the dead letters by route."""
+        self.wait_until_idle()
         assert [bridge.drain() for bridge in bridges] == [0] * len(bridges)
         letters = {name.removeprefix('celadon.dead.'): self.bus.empty(name) for name in self.bus.queues() if name.startswith('celadon.dead.')}
         return {route: len(some) for route, some in letters.items() if some}
@@ -193,14 +196,23 @@ def test_a_call_returns_the_response_and_a_404_raises_novas_exception(site):
         assert site.settle(bridges) == {}
 
 
+def raise_prefetch(pair, frame, _):
+    """Change the count of a basic.qos to 1,000, which is in the two bytes before the flag and the frame's end."""
+    pair.send(frame.sender, frame.raw[:-4] + (1000).to_bytes(2, 'big') + frame.raw[-2:])
+    return True
+
+
 def test_requests_that_are_repeated_after_a_kill_do_no_harm(site):
     """No acknowledgement reaches RabbitMQ before the kill, so every request is repeated."""
-    with AmqpProxy(site.bus.broker.port) as proxy, site.run_bridges(port=proxy.port) as bridges:
-        proxy.at('client', 'basic.ack', lambda *_: True, times=-1)
-        batch = Batch(site)
-        batch.check_effects()
-        for bridge in bridges:
-            bridge.kill()
+    with AmqpProxy(site.bus.broker.port) as proxy:
+        proxy.at('client', 'basic.qos', raise_prefetch, times=-1)
+        with site.run_bridges(port=proxy.port) as bridges:
+            site.wait_until_idle()
+            proxy.at('client', 'basic.ack', lambda *_: True, times=-1)
+            batch = Batch(site)
+            batch.check_effects()
+            for bridge in bridges:
+                bridge.kill()
     with site.run_bridges() as bridges:
         batch.check_effects(requests=2)
         assert site.settle(bridges) == {'power': EVENTS}
@@ -218,8 +230,8 @@ def test_events_wait_while_keystone_and_the_apis_are_down(site):
         for bridge in bridges:
             bridge.wait_log('BRIDGE-AUTH-NOT-RENEWED')
         site.cloud.start('keystone')
-        for bridge, port in (bridges[0], 8774), (bridges[2], 9696), (bridges[3], 8774):
-            bridge.log.first(lambda line: 'refused' in line.text and str(port) in line.text, seconds=START_S, what='a refused connection')
+        for bridge in bridges:  # whose probes now go to the APIs that are still down
+            bridge.wait_log('BRIDGE-AUTH-RENEWED')
         site.cloud.start(*apis[1:])
         batch.check_effects()
         assert site.settle(bridges) == {}
