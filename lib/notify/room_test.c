@@ -293,6 +293,25 @@ TEST(the_oldest_message_gets_the_memory_of_the_last_body)
         world_fini_with_limit(&w, memory);
 }
 
+TEST(a_message_that_is_fetched_again_keeps_its_body_although_memory_has_filled)
+{
+        const char *text = make_long(LARGE_BYTES, text_value);
+        cel_memory_limit *memory;
+        world w;
+
+        world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES, 0);
+        deliver_message(&w, &(cel_message){.body = text, .body_bytes = strlen(text)});
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES);
+        open_gate(&w);
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES, 0);
+        deliver_message(&w, &(cel_message){.body = text, .body_bytes = strlen(text), .redelivered = true});
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES);
+        fixture_settle(&w.f);
+        CHECK_STR(w.settled, "qa");
+        world_fini_with_limit(&w, memory);
+}
+
 TEST(a_listener_that_handles_nothing_has_room_that_others_do_not_get)
 {
         cel_memory_limit *memory;
