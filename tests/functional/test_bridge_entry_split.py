@@ -11,6 +11,7 @@ import random
 import pytest
 
 from parts import Client, bridge_config
+from parts.proxy import AmqpProxy
 from parts.waiting import poll
 from test_bridge_entry_convert import bodies, inbound
 
@@ -34,6 +35,30 @@ def test_a_nack_gives_503_although_an_earlier_element_is_unroutable(bus, ask):
     _, client = ask(bus.url(), {'name': 'r', 'from': {'http': {'path': '/r', 'split': True}},
                                 'to': {'exchange': 'shop', 'routing_key': '{json:/key}', 'timeout': '1m'}})
     assert client.code('/r', json.dumps([{'key': 'unbound'}, {'key': 'full'}])) == (503, 'refused')
+
+
+@pytest.mark.parametrize('names', [('plain', 'split'), ('split', 'plain')])
+def test_an_array_has_one_channel_on_a_connection_that_no_plain_route_uses(broker, bus, ask, names):
+    """A plain route spreads messages with new routing keys over a pool of channels. RabbitMQ would reorder the elements only now and then."""
+    channels = {name: set() for name in names}
+
+    def note_channel(connection, frame, rule):
+        channels['plain' if b'plain.' in frame.raw else 'split'].add((connection, frame.raw[1:3]))
+        connection.send(frame.sender, frame.raw)
+        return True
+
+    bus.bind_queue('all', exchange='shop', keys=['#'], durable=True)
+    events = [{'n': n} for n in range(20)]
+    with AmqpProxy(broker.port) as proxy:
+        bridge, client = ask(bus.url(port=proxy.port), *({'name': name, 'from': {'http': {'path': f'/{name}', 'split': name == 'split'}},
+                                                          'to': {'exchange': 'shop', 'routing_key': name + '.{json:/n}', 'timeout': '1m'}} for name in names))
+        proxy.at('client', 'basic.publish', note_channel, times=1 + len(events))
+        assert client.send('/plain', json.dumps(events[0]))[0] == 202
+        assert client.send('/split', json.dumps(events))[0] == 202
+        assert bridge.drain() == 0
+    assert len(channels['split']) == len(channels['plain']) == 1
+    assert channels['split'].pop()[0] is not channels['plain'].pop()[0]
+    assert bodies(bus.take('all')) == events[:1] + events
 
 
 def test_elements_get_their_id_and_type_from_the_request(bus, ask):
