@@ -32,6 +32,9 @@ int bridge_probe_high_limit(cel_ctx *ctx, cel_transport *transport, const char *
 /* Does the route consume from RabbitMQ? Other brokers have only one type of queue. */
 bool bridge_route_has_rabbit(const bridge_route_config *route);
 
+/* Would the source declare a missing queue as a quorum queue, because of `quorum` or the URL's rabbit_quorum_queue? */
+bool bridge_source_declares_quorum(const bridge_source_config *from);
+
 /* Returns 1 if a queue of the route's source is a quorum queue, or will be declared as a quorum queue; otherwise 0. A queue whose type
  * the broker does not reveal is a finding.
  * Waits, Errors: likewise. */

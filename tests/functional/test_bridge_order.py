@@ -3,12 +3,13 @@
 
 import json
 import re
+import threading
 from collections import Counter, namedtuple
 
 import pytest
 
 from oracle import notification
-from parts import bridge_config, poll, route, value
+from parts import PATIENCE_S, bridge_config, poll, route, value
 from parts.admin import Admin
 
 DEAD = 'celadon.dead.instances'
@@ -349,3 +350,13 @@ def test_events_that_lack_a_field_of_the_order_key_are_logged_and_counted(bus, a
     api.answered.wait_for(7)
     assert value(Admin(bridge).metrics(), 'order_key_missing_total', route='instances') == 5
     assert [line.text.split()[1] for line in bridge.lines('BRIDGE-ORDER-KEY-MISSING')] == ['events=1', 'events=2', 'events=4']
+
+
+def test_a_route_knows_that_a_url_option_makes_its_new_queue_a_quorum_queue(bus, api, start_bridge):
+    """The type decides what the route does at mem_max. Without delivery_limit: none, it warns only of a quorum queue."""
+    warned = threading.Event()
+    api.respond = lambda request: warned.wait(PATIENCE_S) and 200
+    bridge = start_bridge(bridge_config(bus.url(rabbit_quorum_queue='true'), ordered(api.url), mem_max='8MiB')).ready()
+    bus.publish(*(notification(number, payload={'key': 'one', 'filler': 'x' * 400_000}) for number in range(30)))
+    bridge.wait_log('BRIDGE-ORDER-REQUEUE')
+    warned.set()
