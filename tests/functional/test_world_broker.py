@@ -136,6 +136,16 @@ def so_it_does_in_a_quorum_queue(client):
     what_is_not_acknowledged_comes_again_in_its_place(client, {**QUORUM, 'x-delivery-limit': 100})
 
 
+def a_quorum_queue_requeues_behind_earlier_requeues(client):
+    client.declare('jobs', {**QUORUM, 'x-single-active-consumer': True})
+    client.publish('jobs', *'abcd')
+    for prefetch in 3, 1, 4, 4:
+        channel = client.consume('jobs', prefetch)
+        client.receive(prefetch)
+        channel.close()
+    assert [delivery[1] for delivery in client.seen[-4:]] == list('bcad')
+
+
 def what_is_given_back_too_often_is_dropped(client):
     client.declare('jobs', {**QUORUM, 'x-delivery-limit': 2})
     client.publish('jobs', 'a', 'b')
@@ -197,8 +207,9 @@ def a_delay_queue_stalls_when_32_messages_have_no_queue(client):
 
 @pytest.mark.parametrize('script', [
     declarations_have_to_be_equivalent, bindings_go_with_queue_and_exchange, what_is_not_acknowledged_comes_again_in_its_place,
-    so_it_does_in_a_quorum_queue, what_is_given_back_too_often_is_dropped, a_consumer_hears_that_its_queue_is_deleted,
-    a_single_active_consumer_is_followed_by_the_next, a_full_queue_refuses, a_delay_queue_stalls_when_32_messages_have_no_queue])
+    so_it_does_in_a_quorum_queue, a_quorum_queue_requeues_behind_earlier_requeues, what_is_given_back_too_often_is_dropped,
+    a_consumer_hears_that_its_queue_is_deleted, a_single_active_consumer_is_followed_by_the_next, a_full_queue_refuses,
+    a_delay_queue_stalls_when_32_messages_have_no_queue])
 def test_a_script_sees_the_same_on_both(broker, bus, port_in_memory, script):
     def seen_at(port):
         with connect(port, bus.name) as connection:

@@ -139,6 +139,10 @@ static void tell_log(cel_log_level level, const char *line, void *unused)
         if (strstr(line, "BRIDGE-FAILED") &&
             bridge->ready_ms == world_now_ms()) /* in the last step of its start */
                 bridge->ready_ms = INT64_MAX;
+        if (strstr(line, "BRIDGE-ORDER-FAILOVER"))
+                bridge->failed_over_ms = world_now_ms();
+        if (strstr(line, "MEMORY-FULL"))
+                bridge->has_reached_mem_max = sim.has_reached_mem_max = true;
         if (!bridge->is_killed)
                 tell(bridge->party.name, "%s", line + strcspn(line, " ") + 1);
 }
@@ -252,6 +256,7 @@ void bridges_stop(instance *bridge)
         if (bridge->has_ended)
                 return;
         bridge->is_stopping = true;
+        bridge->stopped_ms = now_ms;
         bridge->ends_by_ms = (thaw_ms > now_ms ? thaw_ms : now_ms) + GOODBYE_MS +
                              (bridge->command ? COMMAND_END_MS : DRAIN_MS);
         cel_stop(bridge->party.runtime);

@@ -2,7 +2,10 @@
  *
  * Design notes. Each method is one transaction of the store. A published message is in its queues immediately, but counts as on disk only
  * when its publisher confirm is due: see broker_fate. Confirms that are due together are sent as one, with `multiple`, unless an earlier
- * message of the channel is still unconfirmed. Then they overtake that message one by one, as in RabbitMQ. */
+ * message of the channel is still unconfirmed. Then they overtake that message one by one, as in RabbitMQ.
+ *
+ * A channel passes COMMANDS_MAX acknowledgements to a quorum queue. It holds further acknowledgements back until the queue has committed
+ * the first ones, and drops them if it closes before that. */
 #include "broker.h"
 
 #include "base/assert.h"
@@ -13,9 +16,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
         CHANNELS_MAX = 2047,
+        COMMANDS_MAX = 32,
         FRAME_BYTES_MAX = 128 * 1024,
         BODY_BYTES_MAX = 128 * 1024 * 1024,
         BUFFER_BYTES_MAX = 1024 * 1024 * 1024,
@@ -51,6 +56,8 @@ typedef struct channel {
         uint64_t published, delivered; /* the last tags */
         cel__list unacked;             /* of delivery, by tag */
         cel__list unconfirmed;         /* of confirm, by tag */
+        unsigned commands_n;           /* acknowledgements for quorum queues, since the last commit */
+        int64_t commit_ms;             /* when the next commit is due */
 
         /* The message that is coming. */
         bool is_publishing, is_mandatory;
@@ -63,7 +70,7 @@ typedef struct consumer {
         channel *channel;
         int64_t number, queue; /* the store's */
         unsigned unacked_n;
-        bool is_cancelled, has_own_timeout;
+        bool is_cancelled, has_own_timeout, is_quorum;
         char tag[NAME_BYTES], queue_name[NAME_BYTES];
 } consumer;
 
@@ -72,6 +79,7 @@ typedef struct delivery {
         consumer *consumer;
         uint64_t tag;
         int64_t message; /* the store's number */
+        bool has_pending_ack;
 } delivery;
 
 typedef struct confirm {
@@ -198,6 +206,50 @@ static void confirm_later(channel *ch, const broker_fate *fate, bool is_ack)
                 cel_event_set(b->sooner);
 }
 
+/* --- Settling --------------------------------------------------------------------------------- */
+
+static void prepare_requeue(broker *b, const delivery *d)
+{
+        if (vhost_prepare_requeue(&b->vhost, d->consumer->number, d->message) && b->on_requeue)
+                b->on_requeue(d->consumer->channel->connection->peer, d->message, d->has_pending_ack);
+}
+
+static void settle_delivery(broker *b, delivery *d, cel_settlement how)
+{
+        consumer *c = d->consumer;
+
+        if (b->on_settle)
+                b->on_settle(c->channel->connection->peer, d->message, how);
+        if (how == CEL_SETTLE_REQUEUE)
+                prepare_requeue(b, d);
+        cel_assert(store_settle(&b->vhost.store, c->queue, c->number, d->message, how) >= 0);
+        c->unacked_n--;
+        cel__list_remove(&d->node);
+        free(d);
+}
+
+/* Returns when the channel's next commit is due. */
+static int64_t commit_due_acks(broker *b, channel *ch)
+{
+        if (broker_now_ms(b) < ch->commit_ms)
+                return ch->commands_n > COMMANDS_MAX ? ch->commit_ms : STORE_NEVER;
+        cel__list_for_each (node, &ch->unacked)
+                if (cel__container(node, delivery, node)->has_pending_ack)
+                        settle_delivery(b, cel__container(node, delivery, node), CEL_SETTLE_ACK);
+        ch->commands_n = 0;
+        return STORE_NEVER;
+}
+
+/* Count an acknowledgement for a quorum queue. Returns whether the channel holds the acknowledgement back. */
+static bool holds_ack_back(broker *b, channel *ch)
+{
+        if (ch->commands_n++ == 0)
+                ch->commit_ms = broker_now_ms(b) + b->commit_ms;
+        if (ch->commands_n == COMMANDS_MAX + 1)
+                cel_event_set(b->sooner);
+        return ch->commands_n > COMMANDS_MAX;
+}
+
 /* --- Transactions ----------------------------------------------------------------------------- */
 
 void broker_begin(broker *b)
@@ -233,16 +285,20 @@ int broker_keep_time(cel_ctx *ctx, void *arg)
         int r = 0;
 
         while (r != CEL_ECANCELED) {
+                int64_t next_ms = STORE_NEVER;
+
                 broker_begin(b);
                 cel_assert(store_sweep(&b->vhost.store) >= 0);
-                broker_commit(b);
-                b->sweep_ms = b->vhost.store.due_ms;
                 cel__list_for_each (c, &b->connections)
                         cel__list_for_each (ch, &cel__container(c, connection, node)->channels) {
-                                int64_t ms = send_due_confirms(cel__container(ch, channel, node));
+                                int64_t confirm_ms = send_due_confirms(cel__container(ch, channel, node));
+                                int64_t commit_ms = commit_due_acks(b, cel__container(ch, channel, node));
 
-                                b->sweep_ms = ms < b->sweep_ms ? ms : b->sweep_ms;
+                                next_ms = MIN(next_ms, confirm_ms);
+                                next_ms = MIN(next_ms, commit_ms);
                         }
+                broker_commit(b);
+                b->sweep_ms = MIN(next_ms, b->vhost.store.due_ms);
                 cel_event_clear(b->sooner);
                 CEL_WITHIN_MS(ctx, b->sweep_ms == STORE_NEVER ? INT64_MAX : b->sweep_ms - broker_now_ms(b));
                 r = cel_event_wait(ctx, b->sooner);
@@ -254,29 +310,30 @@ int broker_keep_time(cel_ctx *ctx, void *arg)
 
 static void leave_queue(broker *b, const consumer *c)
 {
+        cel__list_for_each (node, &c->channel->unacked)
+                if (cel__container(node, delivery, node)->consumer == c)
+                        prepare_requeue(b, cel__container(node, delivery, node));
         cel_assert(store_leave(&b->vhost.store, c->queue, c->number) >= 0);
 }
 
 /* Its consumers end, and what they have goes back. */
 static void empty_channel(channel *ch)
 {
-        broker *b = ch->connection->broker;
+        cel__list_for_each (node, &ch->connection->broker->consumers) {
+                consumer *c = cel__container(node, consumer, node);
 
+                if (c->channel == ch) {
+                        leave_queue(ch->connection->broker, c);
+                        cel__list_remove(node);
+                        free(c);
+                }
+        }
         cel__list_for_each (node, &ch->unacked)
                 free(cel__container(node, delivery, node));
         cel__list_init(&ch->unacked);
         cel__list_for_each (node, &ch->unconfirmed)
                 free(cel__container(node, confirm, node));
         cel__list_init(&ch->unconfirmed);
-        cel__list_for_each (node, &b->consumers) {
-                consumer *c = cel__container(node, consumer, node);
-
-                if (c->channel == ch) {
-                        leave_queue(b, c);
-                        cel__list_remove(node);
-                        free(c);
-                }
-        }
         ch->content = cel__content_free(ch->content);
 }
 
@@ -406,6 +463,9 @@ static bool add_consumer(channel *ch, const amqp_basic_consume_t *m)
         c->has_own_timeout = cel__headers_find(headers_of(m->arguments), "x-consumer-timeout", &timeout);
         memcpy(c->tag, name_of(m->consumer_tag).text, NAME_BYTES);
         memcpy(c->queue_name, name_of(m->queue).text, NAME_BYTES);
+        c->is_quorum = vhost_is_quorum(&b->vhost, c->queue_name);
+        if (b->on_consume)
+                b->on_consume(ch->connection->peer, c->queue_name, ch->prefetch, headers_of(m->arguments));
         cel__list_append(&b->consumers, &c->node);
         cel_assert(store_consume(&b->vhost.store, c->queue_name, c->number,
                                  ch->prefetch ? ch->prefetch : STORE_UNSETTLED_MAX, &c->queue) >= 0);
@@ -422,7 +482,9 @@ static bool cancel_consumer(const channel *ch, const amqp_basic_cancel_t *m)
         if (c) {
                 c->is_cancelled = true;
                 cel_assert(store_stop(&b->vhost.store, c->queue, c->number) >= 0);
-                if (c->unacked_n == 0)
+                if (vhost_is_abandoned(&b->vhost, c->queue))
+                        delete_queue(b, c->queue_name);
+                else if (c->unacked_n == 0)
                         leave_queue(b, c);
         }
         send_method(ch->connection, ch->number, AMQP_BASIC_CANCEL_OK_METHOD,
@@ -433,27 +495,26 @@ static bool cancel_consumer(const channel *ch, const amqp_basic_cancel_t *m)
 static bool settle(channel *ch, uint64_t tag, bool multiple, cel_settlement how)
 {
         broker *b = ch->connection->broker;
-        vhost *v = &b->vhost;
-        bool is_known = false;
+        const delivery *last = NULL;
 
+        commit_due_acks(b, ch);
         cel__list_for_each (node, &ch->unacked)
-                is_known |= cel__container(node, delivery, node)->tag == tag;
-        if (!is_known)
-                return vhost_refuse(v, AMQP_PRECONDITION_FAILED,
+                if (cel__container(node, delivery, node)->tag == tag)
+                        last = cel__container(node, delivery, node);
+        if (!last || last->has_pending_ack)
+                return vhost_refuse(&b->vhost, AMQP_PRECONDITION_FAILED,
                                     "PRECONDITION_FAILED - unknown delivery tag %llu",
                                     (unsigned long long)tag);
+        bool is_held_back = how == CEL_SETTLE_ACK && last->consumer->is_quorum && holds_ack_back(b, ch);
+
         cel__list_for_each (node, &ch->unacked) {
                 delivery *d = cel__container(node, delivery, node);
 
-                if (multiple ? d->tag > tag : d->tag != tag)
+                if ((multiple ? d->tag > tag : d->tag != tag) || d->has_pending_ack)
                         continue;
-                if (b->on_settle)
-                        b->on_settle(ch->connection->peer, d->message, how);
-                cel_assert(store_settle(&v->store, d->consumer->queue, d->consumer->number, d->message,
-                                        how) >= 0);
-                d->consumer->unacked_n--;
-                cel__list_remove(node);
-                free(d);
+                d->has_pending_ack = is_held_back;
+                if (!is_held_back)
+                        settle_delivery(b, d, how);
         }
         return true;
 }
@@ -628,10 +689,9 @@ static bool answer_method(connection *c, uint16_t number, channel *ch, amqp_meth
 /* SQLite takes no limit below the size that a database has. */
 static void limit_store(broker *b, bool is_limited)
 {
-        if (b->is_full)
-                cel_assert(sql_script(&b->vhost.store.db, is_limited
-                                                                  ? "PRAGMA max_page_count = 1"
-                                                                  : "PRAGMA max_page_count = 1000000") >= 0);
+        const char *pragma = is_limited ? "PRAGMA max_page_count = 1" : "PRAGMA max_page_count = 1000000";
+
+        cel_assert(!b->is_full || sql_script(&b->vhost.store.db, pragma) >= 0);
 }
 
 static void store_message(channel *ch, cel_message *message)
@@ -706,10 +766,17 @@ static void take_frame(connection *c, const cel__frame *frame)
         }
         init_amqp_pool(&pool, CEL__FRAME_BYTES_MIN);
         cel_assert(cel__method_decode(frame, &pool, &id, &method) >= 0);
+        c->broker->requester = c->peer;
+        c->broker->cause = id == AMQP_BASIC_NACK_METHOD     ? BROKER_NACKED
+                           : id == AMQP_BASIC_CANCEL_METHOD ? BROKER_CANCELLED
+                           : id == AMQP_CHANNEL_CLOSE_METHOD || id == AMQP_CONNECTION_CLOSE_METHOD
+                                   ? BROKER_CLOSED
+                                   : BROKER_IMPOSED;
         broker_begin(c->broker);
         if (!answer_method(c, frame->channel, ch, id, method))
                 close_over(c, ch, id);
         broker_commit(c->broker);
+        c->broker->cause = BROKER_IMPOSED;
         empty_amqp_pool(&pool);
 }
 
@@ -903,14 +970,14 @@ void broker_close_holders(broker *b, const char *queue)
 
 static void expire_oldest_delivery(broker *b, consumer *c)
 {
-        cel__list *node = c->channel->unacked.next;
+        const delivery *d = cel__container(c->channel->unacked.next, delivery, node);
 
-        while (cel__container(node, delivery, node)->consumer != c)
-                node = node->next;
+        while (d->consumer != c)
+                d = cel__container(d->node.next, delivery, node);
         c->is_cancelled = true;
+        prepare_requeue(b, d);
         cel_assert(store_stop(&b->vhost.store, c->queue, c->number) >= 0);
-        cel_assert(store_settle(&b->vhost.store, c->queue, c->number,
-                                cel__container(node, delivery, node)->message, CEL_SETTLE_REQUEUE) >= 0);
+        cel_assert(store_settle(&b->vhost.store, c->queue, c->number, d->message, CEL_SETTLE_REQUEUE) >= 0);
         send_method(c->channel->connection, c->channel->number, AMQP_BASIC_CANCEL_METHOD,
                     &(amqp_basic_cancel_t){amqp_cstring_bytes(c->tag), true});
 }

@@ -19,8 +19,16 @@ typedef struct broker_fate {
         unsigned label;     /* for on_confirm() */
 } broker_fate;
 
+/* Why messages are requeued, or why a consumer ends. A client has chosen all causes but the first. */
+typedef enum broker_cause { BROKER_IMPOSED, BROKER_NACKED, BROKER_CANCELLED, BROKER_CLOSED } broker_cause;
+
 typedef struct broker {
         vhost vhost;
+        int64_t commit_ms; /* for a quorum queue to commit a channel's acknowledgements */
+
+        /* Of the current transaction, for the callbacks. */
+        broker_cause cause;
+        void *requester; /* the peer that has chosen `cause` */
 
         /* Faults that last until somebody takes them back. */
         bool has_alarm;            /* see broker_set_alarm() */
@@ -37,7 +45,9 @@ typedef struct broker {
         void (*on_confirm)(void *peer, unsigned label, bool is_ack, bool is_multiple);
         void (*on_settle)(void *peer, int64_t message,
                           cel_settlement how); /* `message`: the store's number */
-        void (*on_silence)(void *peer);        /* two heartbeats were missed: the connection ends */
+        void (*on_consume)(void *peer, const char *queue, unsigned prefetch, const cel_headers *arguments);
+        void (*on_requeue)(void *peer, int64_t message, bool drops_ack);
+        void (*on_silence)(void *peer); /* two heartbeats were missed: the connection ends */
         void (*on_refusal)(void *peer, const char *text);
 
         /* The rest is for broker.c. */

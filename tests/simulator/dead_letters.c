@@ -16,7 +16,7 @@ enum {
         ATTEMPTS_OF_BAD_DEPLOYMENT = 7,
         AGE_S_DEFAULT = 24 * 3600,
         ORDER_BLOCK_S_DEFAULT = 5 * 60,
-        DELIVERY_COUNT_OF_DEAD_LETTER = 18, /* two short of `delivery_limit` */
+        SPARE_DELIVERIES = 2, /* below `delivery_limit` */
 };
 
 bool dead_letters_is_final(int status)
@@ -168,6 +168,9 @@ static bool is_allowed(const instance *from, unsigned n, unsigned route, const c
         if (strcmp(reason, "http_status") == 0 || strcmp(reason, "redirect") == 0 ||
             strcmp(reason, "verdict") == 0)
                 return was_rejected(n, route) || has_used_its_attempts(n, route);
+        if (strcmp(reason, "order_blocked") == 0 && sim.plan.is_ordered &&
+            e->delivery_count_max >= plan_assumed_limit() - SPARE_DELIVERIES)
+                return true;
         if (sim.plan.on_block != ON_BLOCK_DEAD_LETTER)
                 return false;
         if (strcmp(reason, "max_attempts") == 0)
@@ -175,8 +178,7 @@ static bool is_allowed(const instance *from, unsigned n, unsigned route, const c
         if (strcmp(reason, "max_age") == 0)
                 return has_grown_old(n, route);
         return strcmp(reason, "order_blocked") == 0 && sim.plan.is_ordered &&
-               (has_blocked_too_long(n, world_now_ms()) || has_failing_key(from, n) ||
-                (plan_has_delivery_limit() && e->delivery_count_max >= DELIVERY_COUNT_OF_DEAD_LETTER));
+               (has_blocked_too_long(n, world_now_ms()) || has_failing_key(from, n));
 }
 
 void dead_letters_check(const instance *from, unsigned n, const cel_message *letter)

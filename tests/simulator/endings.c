@@ -4,6 +4,8 @@
  * faults come last, together with the last events of a run. */
 #include "simulation.h"
 
+#include "base/assert.h"
+
 #include <string.h>
 
 enum {
@@ -103,6 +105,17 @@ static void let_tenants_recover(cel_ctx *ctx, unsigned events_n)
         }
 }
 
+static void suffer_outage(cel_ctx *ctx, unsigned events_n)
+{
+        cel_scope *outage;
+
+        cel_assert(cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &outage) >= 0 &&
+                   cel_spawn(ctx, outage, "outage", faults_strike_long, NULL, NULL) >= 0);
+        cel_sleep_ms(ctx, draw_up_to(&sim.fault_dice, TROUBLE_MS_MAX));
+        release_events(events_n);
+        cel_scope_close(ctx, outage);
+}
+
 void endings_run(cel_ctx *ctx, unsigned events_n)
 {
         sim.had_severe_fault |= sim.plan.ending != ENDS_QUIETLY;
@@ -118,6 +131,9 @@ void endings_run(cel_ctx *ctx, unsigned events_n)
                 break;
         case ENDS_WITH_RECOVERIES:
                 let_tenants_recover(ctx, events_n);
+                break;
+        case ENDS_WITH_OUTAGE:
+                suffer_outage(ctx, events_n);
                 break;
         }
 }

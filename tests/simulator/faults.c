@@ -9,6 +9,7 @@
 enum {
         LASTS_MS_MAX = 150 * 1000,
         SHIFT_MS_MAX = 3 * 24 * 3600 * 1000,
+        OUTAGE_MS_MIN = 2 * 3600 * 1000,
         FAILURES_MAX = 12,
         RESUME_AGAIN_MS = 1000
 };
@@ -268,6 +269,21 @@ static void fail_allocation(cel_ctx *ctx, fault *f)
         bridges_fail_allocations(f->bridge, 0);
 }
 
+/* Another consumer has used up almost all deliveries of the waiting events. The bridge then often stops. */
+static void spend_deliveries(cel_ctx *ctx, fault *f)
+{
+        broker_begin(&f->host->broker);
+        vhost_spend_deliveries(&f->host->broker.vhost, SOURCE_QUEUE,
+                               toss(f) ? 1 : 1 + draw_below(&f->dice, 3));
+        broker_commit(&f->host->broker);
+        broker_close_holders(&f->host->broker, SOURCE_QUEUE);
+        cel_sleep_ms(ctx, draw_below(&f->dice, TIMEOUT_MS));
+        if (f->bridge->has_ended || f->bridge->is_stopping || draw_below(&f->dice, 4) == 0)
+                return;
+        tell("fault", "a bridge is stopped: %s", f->name);
+        stop_bridge(ctx, f);
+}
+
 static void shift_wall_clock(cel_ctx *ctx, fault *f)
 {
         int64_t ms = draw_up_to(&f->dice, SHIFT_MS_MAX);
@@ -390,11 +406,12 @@ static const struct kind kinds[] = {
         {"a connection will end under the next message", AT_ALL, true, doom_publisher},
         {"a delay queue will get events whose queue is deleted", AT_ALL, false, announce_orphans},
         {"the API is unwell for one tenant", AT_ALL, true, upset_tenant},
+        {"the source queue's messages are near its delivery limit", AT_BRIDGE, false, spend_deliveries},
         {"an operator skips a blocking event", AT_BRIDGE, false, skip_event},
 };
 
-/* Only choose_kind() knows the last kind, which needs an ordered route. */
-enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) - 1 };
+/* Only choose_kind() knows the last two kinds, which need a delivery limit or an ordered route. */
+enum { KINDS = sizeof(kinds) / sizeof(kinds[0]) - 2 };
 
 static bool choose_cable(fault *f)
 {
@@ -485,27 +502,38 @@ static bool spares_commands(const struct kind *kind)
                kind->strike == upset_tenant || kind->strike == misdeploy_api;
 }
 
-static bool is_planned(const struct kind *kind)
+/* Such a fault makes events wait, or makes a bridge requeue them. */
+static bool makes_events_wait(const struct kind *kind)
 {
-        return sim.plan.faults >> (kind - kinds) & 1;
+        return kind->strike == stop_bridge || kind->strike == reload_bridge || kind->strike == pause_route ||
+               kind->strike == upset_api;
+}
+
+static bool is_allowed(const struct kind *kind)
+{
+        const plan *p = &sim.plan;
+
+        return p->is_gentle       ? is_gentle(kind)
+               : p->is_choppy     ? is_blip(kind)
+               : p->is_near_limit ? makes_events_wait(kind)
+                                  : p->faults >> (kind - kinds) & 1;
 }
 
 /* Some plans favour the faults that their routes are most sensitive to. */
 static const struct kind *choose_kind(fault *f)
 {
         const plan *p = &sim.plan;
-        bool (*is_allowed)(const struct kind *kind) = p->is_gentle   ? is_gentle
-                                                      : p->is_choppy ? is_blip
-                                                                     : is_planned;
         const struct kind *kind;
 
         if (p->has_busy_operator && draw_below(&f->dice, 3) == 0)
                 return find_kind(run_command);
         if (p->is_ordered && draw_below(&f->dice, 6) == 0)
                 return find_kind(skip_event);
+        if (p->is_near_limit && draw_below(&f->dice, 3) == 0)
+                return find_kind(spend_deliveries);
         if (p->is_choppy && toss(f))
                 return find_kind(doom_publisher);
-        if (is_allowed == is_planned) {
+        if (!p->is_gentle && !p->is_choppy && !p->is_near_limit) {
                 if ((p->is_short || p->is_cold) && draw_below(&f->dice, 3) == 0)
                         return find_kind(p->is_short ? fail_allocation : freeze_bridge);
                 if (p->has_tenants && draw_below(&f->dice, 4) == 0)
@@ -530,12 +558,12 @@ uint64_t faults_draw_kinds(uint64_t *dice, unsigned n)
 
 static void strike_with(cel_ctx *ctx, const struct kind *kind, fault *f)
 {
-        f->ms = 1 + (toss(f) ? draw_up_to(&f->dice, LASTS_MS_MAX) : draw_below(&f->dice, LASTS_MS_MAX));
         f->host = &sim.hosts[draw_below(&f->dice, sim.plan.hosts_n)];
         if (!take_aim(f, kind->aim))
                 return;
         sim.totals.faults++;
         sim.harmful_faults_n += !spares_commands(kind);
+        sim.had_harmful_fault |= !spares_commands(kind) || kind->strike == raise_alarm;
         if (!spares_commands(kind))
                 operator_note_fault();
         sim.had_severe_fault |= !is_blip(kind);
@@ -554,6 +582,17 @@ int faults_strike(cel_ctx *ctx, void *unused)
         fault f = {.dice = (uint64_t)(world_chance(&sim.fault_dice) * 1e18)};
 
         (void)unused;
+        f.ms = 1 + (toss(&f) ? draw_up_to(&f.dice, LASTS_MS_MAX) : draw_below(&f.dice, LASTS_MS_MAX));
         strike_with(ctx, choose_kind(&f), &f);
+        return 0;
+}
+
+int faults_strike_long(cel_ctx *ctx, void *unused)
+{
+        fault f = {.dice = (uint64_t)(world_chance(&sim.fault_dice) * 1e18)};
+
+        (void)unused;
+        f.ms = OUTAGE_MS_MIN + draw_below(&f.dice, OUTAGE_MS_MIN / 2);
+        strike_with(ctx, find_kind(sim.plan.outage_is_pause ? pause_route : upset_api), &f);
         return 0;
 }

@@ -11,12 +11,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* An event's mark is behind its padding, which would be slow to search. */
+#define TAIL "substr(body, -1000)"
+
 static const char schema[] =
-        "ALTER TABLE messages ADD event INTEGER AS (CAST(substr(body, instr(body, x'23') + 1, 4) AS INTEGER));"
+        "ALTER TABLE messages ADD event INTEGER AS (CAST(substr(" TAIL ", instr(" TAIL
+        ", x'23') + 1, 4) AS INTEGER));"
         "CREATE INDEX messages_by_event ON messages(event);"
-        "CREATE TABLE gone(event INTEGER PRIMARY KEY, at_limit INTEGER);"
-        "CREATE TRIGGER note_gone AFTER DELETE ON messages WHEN old.event > 0 BEGIN INSERT OR IGNORE INTO gone VALUES(old.event,"
-        " old.returns > (SELECT delivery_limit FROM queues WHERE id = old.queue AND name LIKE '%.dead.%')); END;";
+        "CREATE TABLE gone(event INTEGER PRIMARY KEY, queue INTEGER, at_limit INTEGER);"
+        "CREATE TRIGGER note_gone AFTER DELETE ON messages WHEN old.event > 0 BEGIN INSERT OR IGNORE INTO gone VALUES(old.event, old.queue,"
+        " old.returns > (SELECT delivery_limit FROM queues WHERE id = old.queue)); END;";
 
 /* Each broker's store needs its own. */
 typedef struct statements {
@@ -134,8 +138,20 @@ static void check_safe(unsigned n, const char *when)
         for (unsigned route = 0; e->is_accepted && route < sim.plan.routes_n; route++)
                 if (locate(n, route) == NOWHERE && !excused(EXCUSE_DESTROYED, e->is_excused))
                         fail("event " MARK
-                             " is lost for route %s: %s, and it is not delivered, parked or a dead letter",
+                             " is lost for route %s: it %s, and it is not delivered, parked or a dead letter",
                              n, route_names[route], when);
+}
+
+/* `queue` NULL: the message was deleted with its queue. */
+static bool may_vanish(const broker *b, unsigned n, const char *queue, bool is_at_limit)
+{
+        if (ledger.is_excusing)
+                return true;
+        if (!queue)
+                return sim.plan.is_auto_delete && requeues_may_auto_delete(b);
+        if (is_at_limit && strstr(queue, ".dead."))
+                return excused(EXCUSE_DELIVERY_LIMIT, operator_may_have_dropped(n));
+        return is_at_limit && strcmp(queue, SOURCE_QUEUE) == 0 && requeues_may_drop(n);
 }
 
 static void check_gone(broker *b)
@@ -146,13 +162,16 @@ static void check_gone(broker *b)
 
         for (int r = sql_query(db_of(h), &s->gone, ""); r > 0; r = sql_next(db_of(h), &s->gone)) {
                 unsigned n = (unsigned)sql_int(&s->gone, 0);
+                bool is_at_limit = sql_int(&s->gone, 1);
+                const char *queue = sql_text(&s->gone, 2);
+                const char *how = !queue        ? "is deleted with its queue"
+                                  : is_at_limit ? "is dropped at the delivery limit"
+                                                : "leaves its queue";
 
                 any = true;
-                sim.events[n].is_excused |= ledger.is_excusing ||
-                                            (sql_int(&s->gone, 1) &&
-                                             excused(EXCUSE_DELIVERY_LIMIT, operator_may_have_dropped(n)));
-                tell(h->name, "a copy of " MARK " leaves its queue", n);
-                check_safe(n, "it has left its queue");
+                sim.events[n].is_excused |= may_vanish(b, n, queue, is_at_limit);
+                tell(h->name, "a copy of " MARK " %s", n, how);
+                check_safe(n, how);
         }
         if (any)
                 sql_run(db_of(h), &s->forget_gone, "");
@@ -166,7 +185,7 @@ void ledger_excuse(bool is_excusing)
 void ledger_note_accepted(unsigned n)
 {
         sim.events[n].is_accepted = true;
-        check_safe(n, "its sender was told that it is in a queue");
+        check_safe(n, "was confirmed to its sender");
 }
 
 bool ledger_has_left(unsigned n, unsigned route)
@@ -212,7 +231,7 @@ void ledger_open(void)
 {
         for (host *h = sim.hosts; h < sim.hosts + sim.plan.hosts_n; h++) {
                 *statements_of(h) = (statements){
-                        .gone.text = "SELECT event, at_limit FROM gone",
+                        .gone.text = "SELECT event, at_limit, name FROM gone LEFT JOIN queues ON id = queue",
                         .forget_gone.text = "DELETE FROM gone",
                         .copies.text = "SELECT count(*) FROM messages WHERE event = ?",
                         .event.text = "SELECT event FROM messages WHERE id = ?",

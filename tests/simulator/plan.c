@@ -12,6 +12,9 @@ enum {
         ALIKE_BYTES = 2000,
         TWO_FRAMES_BYTES = 135 * 1000,
         CONFIRM_MS_MAX = 300,
+        HEAVY_EVENTS = 60,
+        COMMIT_MS_MAX = 100,
+        LOW_LIMIT = 5,
         POISON_MAX = 3, /* so few that they cannot open a circuit breaker */
 };
 
@@ -94,6 +97,15 @@ unsigned plan_key_in_body(const event *e)
         return e->is_unsendable ? 100 : keys[e->key];
 }
 
+unsigned plan_assumed_limit(void)
+{
+        const plan *p = &sim.plan;
+
+        return p->stated_limit > 0                         ? p->stated_limit
+               : p->source == FROM_BINDING && p->is_quorum ? NO_LIMIT
+                                                           : DEFAULT_LIMIT;
+}
+
 static void draw_event(uint64_t *dice, event *e)
 {
         bool is_refused = draw_below(dice, 100) < sim.plan.refused_percent;
@@ -107,6 +119,8 @@ static void draw_event(uint64_t *dice, event *e)
         e->padding_bytes = draw_below(dice, 100) < sim.plan.large_percent
                                    ? (size_t)draw_up_to(dice, LARGE_BYTES_MAX)
                                    : 0;
+        if (sim.plan.is_heavy && draw_below(dice, 4) > 0)
+                e->padding_bytes = LARGE_BYTES_MAX - (size_t)draw_below(dice, LARGE_BYTES_MAX / 2);
 }
 
 static void make_poison(uint64_t *dice)
@@ -215,6 +229,12 @@ static void draw_events(uint64_t *dice, plan *p)
                                                 : ONE_OF(dice, 10, 30, 30, 30, 100, 100, 100, 300);
         p->refused_percent = ONE_OF(dice, 0, 5, 20, 20);
         p->large_percent = ONE_OF(dice, 0, 0, 0, 0, 0, 10);
+        p->is_heavy = draw_below(dice, p->is_ordered && p->is_quorum ? 3 : 32) == 0 &&
+                      p->source <= FROM_NOTIFICATIONS;
+        if (p->is_heavy) {
+                p->events_n = HEAVY_EVENTS;
+                p->large_percent = 100;
+        }
         p->has_ids = (draw_below(dice, 2) && p->source <= FROM_MESSAGES) || p->source == FROM_NOTIFICATIONS;
         for (unsigned n = 1; n <= p->events_n; n++)
                 draw_event(dice, &sim.events[n]);
@@ -227,7 +247,8 @@ static void draw_events(uint64_t *dice, plan *p)
                 make_alike(dice);
         if (draw_below(dice, 2))
                 draw_statuses(dice);
-        if (draw_below(dice, 2) && p->source <= FROM_MESSAGES && !p->is_ordered && !p->has_batches)
+        if (draw_below(dice, 2) && p->source <= FROM_MESSAGES && !p->is_ordered && !p->has_batches &&
+            !p->is_heavy)
                 draw_tenants(dice);
         for (event *e = sim.events + 1; e <= sim.events + p->events_n; e++) {
                 e->is_unsendable |= p->has_unmatched && e->is_bad && e->key == 1;
@@ -250,6 +271,8 @@ static void draw_faults(uint64_t *dice, plan *p)
 
         p->faults = faults_draw_kinds(dice, kinds_n);
         p->faults_n = ONE_OF(dice, 1, 3, 6, 6, 12, 12, 18);
+        if (p->is_heavy) /* the events come in few, large bursts */
+                p->faults_n = ONE_OF(dice, 1, 1, 3);
         p->is_short = draw_below(dice, 4) == 0;
         p->is_cold = p->is_ordered && !p->is_short && draw_below(dice, 2);
         p->is_alone = p->is_ordered && p->bridges_n == 1 && !p->is_short && !p->is_cold &&
@@ -273,20 +296,73 @@ static void draw_faults(uint64_t *dice, plan *p)
 }
 
 /* How an ordered route treats a blocking event, and whether the broker keeps taking that event away. */
-static void draw_blocking(uint64_t dice, plan *p)
+static void draw_blocking(uint64_t *dice, plan *p)
 {
         if (!p->is_ordered)
                 return;
-        p->on_block = ONE_OF(&dice, ON_BLOCK_DEAD_LETTER, ON_BLOCK_DEAD_LETTER, ON_BLOCK_STOP, ON_BLOCK_WAIT);
+        p->on_block = ONE_OF(dice, ON_BLOCK_DEAD_LETTER, ON_BLOCK_DEAD_LETTER, ON_BLOCK_STOP, ON_BLOCK_WAIT);
         if (p->on_block != ON_BLOCK_DEAD_LETTER) /* these policies retry without a limit */
                 p->max_attempts = p->max_age_s = 0;
-        p->consumer_timeout_s = p->is_gentle || p->is_choppy ? 0 : ONE_OF(&dice, 0, 90, 150);
-        p->prefetch = ONE_OF(&dice, 0, 0, 20, 5000);
-        p->has_divert = draw_below(&dice, 3) > 0 && p->on_block != ON_BLOCK_DEAD_LETTER &&
+        p->consumer_timeout_s = p->is_gentle || p->is_choppy ? 0 : ONE_OF(dice, 0, 90, 150);
+        p->prefetch = ONE_OF(dice, 0, 0, 20, 5000);
+        p->has_divert = draw_below(dice, 3) > 0 && p->on_block != ON_BLOCK_DEAD_LETTER &&
                         p->source <= FROM_BINDING;
-        for (unsigned i = draw_below(&dice, POISON_MAX + 1); i > 0; i--)
-                make_poison(&dice);
-        p->has_4_3_timeouts = draw_below(&dice, 3) == 0;
+        for (unsigned i = draw_below(dice, POISON_MAX + 1); i > 0; i--)
+                make_poison(dice);
+        p->has_4_3_timeouts = draw_below(dice, 3) == 0;
+}
+
+/* The queue's delivery limit is independent of the route's. Half of the operators have then made the two agree. */
+static void draw_source_queue(uint64_t *dice, plan *p)
+{
+        p->stated_limit = p->is_ordered ? ONE_OF(dice, 0, 0, NO_LIMIT, NO_LIMIT, LOW_LIMIT, DEFAULT_LIMIT)
+                                        : 0;
+        p->queue_limit = ONE_OF(dice, NO_LIMIT, NO_LIMIT, DEFAULT_LIMIT, DEFAULT_LIMIT, LOW_LIMIT);
+        if (draw_below(dice, 2))
+                p->queue_limit = plan_assumed_limit();
+        if (!p->is_quorum || p->source > FROM_MESSAGES)
+                p->queue_limit = NO_LIMIT;
+        p->is_near_limit = draw_below(dice, 3) == 0 && p->queue_limit != NO_LIMIT && !p->is_gentle &&
+                           !p->is_choppy;
+        if (p->is_near_limit) /* so that events wait from the start */
+                sim.api = ONE_OF(dice, API_WELL, API_FAILING, API_THROTTLING, API_HANGING);
+        p->is_auto_delete = draw_below(dice, 4) == 0 && p->source == FROM_QUEUE && !p->is_quorum;
+        p->commit_ms = ONE_OF(dice, 0, 10, COMMIT_MS_MAX);
+}
+
+/* A route that resubscribes for memory has to keep a poison message's backoff, which the checks know only with `max_attempts`. */
+static void add_backoff_at_mem_max(plan *p)
+{
+        if (!p->is_heavy || p->stated_limit != NO_LIMIT || p->bridges_n > 1 ||
+            p->on_block != ON_BLOCK_DEAD_LETTER)
+                return;
+        p->max_attempts = 12;
+        p->has_ids = true;
+        for (event *e = sim.events + 2; e <= sim.events + p->events_n; e++)
+                if (e->key == 0) /* no later event waits for the poison message, so memory is freed */
+                        e->key = 2;
+        sim.events[1] = (event){.is_poison = true, .status = 500};
+}
+
+static void draw_pasts(uint64_t *dice, const plan *p)
+{
+        past usual = draw_below(dice, PASTS);
+
+        if (draw_below(dice, 2) || p->source > FROM_BINDING || p->routes_n > 1)
+                return;
+        for (event *e = sim.events + 1; e <= sim.events + p->events_n; e++)
+                e->past = draw_below(dice, 2) ? usual : draw_below(dice, PASTS);
+}
+
+/* Hours cost CPU time, so few runs have such an outage. */
+static void draw_outage(uint64_t *dice, plan *p)
+{
+        if (draw_below(dice, p->is_heavy ? 2 : 32) > 0 || p->source > FROM_NOTIFICATIONS || p->is_gentle ||
+            p->is_choppy || (p->is_heavy ? p->bridges_n > 1 || p->routes_n > 1 : p->events_n > 30))
+                return;
+        p->ending = ENDS_WITH_OUTAGE;
+        p->outage_is_pause = p->bridges_n == 1 && (draw_below(dice, 2) || p->is_heavy);
+        p->consumer_timeout_s = p->consumer_timeout_s > 0 ? 30 * 60 : 0;
 }
 
 /* The checks of poison messages and of time limits rely on BACKOFF_MS_MAX. */
@@ -295,7 +371,7 @@ static bool needs_backoff_cap(const plan *p)
         for (unsigned n = 1; n <= p->events_n; n++)
                 if (sim.events[n].is_poison)
                         return true;
-        return p->max_attempts > 0 || p->max_age_s > 0 ||
+        return p->ending == ENDS_WITH_OUTAGE || p->max_attempts > 0 || p->max_age_s > 0 ||
                (p->is_ordered && p->on_block == ON_BLOCK_DEAD_LETTER);
 }
 
@@ -313,6 +389,9 @@ static void tell_plan(const plan *p)
                      "on_block: %s, consumer timeout: %u s (0: none), as in RabbitMQ %s; prefetch: %u (0: the default)%s",
                      on_block_names[p->on_block], p->consumer_timeout_s, p->has_4_3_timeouts ? "4.3" : "3.10",
                      p->prefetch, p->has_divert ? ", divert" : "");
+        tell("plan", "delivery limit of the queue: %u, of the route: %u (0: the default)%s%s", p->queue_limit,
+             p->stated_limit, p->is_auto_delete ? ", auto-delete" : "",
+             p->is_heavy ? ", far beyond mem_max" : "");
         tell("plan", "network delay: up to %lld ms, confirm delay: up to %lld ms%s%s%s%s%s%s",
              (long long)p->network_ms_max, (long long)p->confirm_ms_max,
              p->has_ids ? ", events with ids" : "", p->has_split ? ", split" : "",
@@ -332,7 +411,11 @@ void plan_draw(uint64_t seed)
         draw_events(&seed, p);
         draw_faults(&seed, p);
         draw_split_and_results(&seed, p);
-        draw_blocking(seed, p);
+        draw_blocking(&seed, p);
+        draw_source_queue(&seed, p);
+        add_backoff_at_mem_max(p);
+        draw_pasts(&seed, p);
+        draw_outage(&seed, p);
         p->has_quick_retry = draw_below(&seed, 4) > 0 && !needs_backoff_cap(p);
         sim.dice = seed ^ UINT64_C(0x5555555555555555);
         sim.fault_dice = ~seed;
@@ -351,8 +434,10 @@ static void write_optional_keys(FILE *file, const plan *p)
                 fprintf(file, "    prefetch: %u\n", p->prefetch);
         if (!p->has_quick_retry)
                 fprintf(file, "    backoff: {cap: %dms}\n", BACKOFF_MS_MAX);
-        if (!plan_has_delivery_limit())
+        if (p->stated_limit == NO_LIMIT)
                 fputs("    delivery_limit: none\n", file);
+        else if (p->stated_limit > 0)
+                fprintf(file, "    delivery_limit: %u\n", p->stated_limit);
         if (p->has_tenants)
                 fputs("    isolation_key: \"{json:/payload/key}\"\n", file);
         if (p->has_unmatched)
@@ -377,14 +462,17 @@ static void write_optional_keys(FILE *file, const plan *p)
 static void write_delivery_keys(FILE *file, unsigned route)
 {
         const plan *p = &sim.plan;
+        unsigned change = route == 0 ? sim.generation % 2 : 0;
+        /* The manual warns that a lower prefetch count reorders a quorum queue. */
+        bool keeps_concurrency = p->is_ordered && p->is_quorum && p->prefetch == 0;
 
         fprintf(file,
                 "    to: {url: \"http://127.0.0.1/%s\", timeout: %dms%s}\n"
                 "    concurrency: %s%u%s\n"
-                "    hold_max: %us\n",
+                "    hold_max: %ums\n",
                 route_names[route], TIMEOUT_MS, shapes[p->shape], p->has_auto_concurrency ? "{max: " : "",
-                p->concurrency + (route == 0 ? sim.generation % 2 : 0), p->has_auto_concurrency ? "}" : "",
-                p->hold_s);
+                p->concurrency + (keeps_concurrency ? 0 : change), p->has_auto_concurrency ? "}" : "",
+                p->hold_s * 1000 + (keeps_concurrency ? change : 0));
         write_optional_keys(file, p);
 }
 
@@ -422,7 +510,8 @@ void plan_write_configuration(const char *path, unsigned place)
 {
         const plan *p = &sim.plan;
         /* Each event of a paused route or a blocked tenant moves once for each shortest delay, which costs CPU time. */
-        bool has_short_delays = p->events_n <= 100 && !p->has_tenants;
+        bool has_short_delays = p->events_n <= 100 && !p->has_tenants && !p->is_heavy &&
+                                p->ending != ENDS_WITH_OUTAGE;
         FILE *file = fopen(path, "w");
 
         cel_assert(file);

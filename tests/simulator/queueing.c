@@ -210,11 +210,34 @@ static void note_delivery(void *peer, const cel_message *message)
                 cut_under_replayed(c);
 }
 
+/* Once in a run, a bridge is stopped while its channel may hold acknowledgements back. */
+static void stop_in_burst(instance *bridge)
+{
+        enum { BURST = 32 };
+        static int64_t began_ms;
+        static unsigned acks_n;
+        static bool is_done;
+
+        if (world_now_ms() >= began_ms + sim.plan.commit_ms) {
+                began_ms = world_now_ms();
+                acks_n = 0;
+        }
+        if (++acks_n < BURST || is_done || bridge->is_stopping || !sim.plan.is_quorum || sim.plan.is_alone ||
+            sim.plan.source > FROM_NOTIFICATIONS)
+                return;
+        is_done = true;
+        tell("fault", "a bridge is stopped in a burst of acknowledgements: %s", bridge->party.name);
+        faults_note_blip();
+        bridges_stop(bridge);
+}
+
 static void note_settlement(void *peer, int64_t message, cel_settlement how)
 {
         if (how == CEL_SETTLE_ACK) {
                 if (owner_of(peer)->command)
                         operator_note_ack(owner_of(peer)->command, host_of(peer), message);
+                else
+                        stop_in_burst(((cable *)peer)->owner);
                 return;
         }
         unsigned n = ledger_find_event(host_of(peer), message);
@@ -223,6 +246,25 @@ static void note_settlement(void *peer, int64_t message, cel_settlement how)
                 return;
         tell(host_of(peer)->name, "%s %s " MARK, owner_of(peer)->party.name,
              how == CEL_SETTLE_REQUEUE ? "requeues" : "rejects", n);
+}
+
+static void note_requeue(void *peer, int64_t message, bool drops_ack)
+{
+        broker_cause cause = host_of(peer)->broker.cause;
+        unsigned n = ledger_find_event(host_of(peer), message);
+
+        if (n > 0 && cause == BROKER_CLOSED)
+                tell(host_of(peer)->name, "%s closes the channel of " MARK, owner_of(peer)->party.name, n);
+        if (n > 0 && cause == BROKER_CLOSED && drops_ack)
+                requeues_check_dropped_ack(owner_of(peer), n);
+        if (n > 0 && !owner_of(peer)->command)
+                requeues_note(owner_of(peer), n, cause);
+}
+
+static void note_consumer(void *peer, const char *queue, unsigned prefetch, const cel_headers *arguments)
+{
+        if (!owner_of(peer)->command)
+                requeues_check_consumer(peer, queue, prefetch, arguments);
 }
 
 /* --- Connections ------------------------------------------------------------------------------ */
@@ -254,6 +296,8 @@ void queueing_watch_broker(broker *b)
         b->on_confirm = tell_confirm;
         b->on_delivery = note_delivery;
         b->on_settle = note_settlement;
+        b->on_requeue = note_requeue;
+        b->on_consume = note_consumer;
         b->on_silence = note_silence;
         b->on_refusal = tell_refusal;
 }

@@ -13,6 +13,8 @@ enum { PAUSE_SLACK_MS = 1000 };
 static bool may_be_out_of_order(unsigned n)
 {
         return excused(EXCUSE_ORDER_MEMORY, sim.was_short_of_memory) ||
+               excused(EXCUSE_ORDER_MEM_MAX,
+                       sim.has_reached_mem_max && sim.plan.is_quorum && sim.plan.stated_limit != NO_LIMIT) ||
                excused(EXCUSE_ORDER_REPLAY, sim.events[n].was_replayed);
 }
 
@@ -82,7 +84,7 @@ static void check_key(const request *rq)
                 fail("event " MARK " has no Idempotency-Key", rq->events[0]);
         else if (sim.plan.has_batches)
                 check_batch_key(rq);
-        else if (!sim.plan.has_ids)
+        else if (!plan_has_id(rq->events[0]))
                 check_random_key(rq, rq->events[0]);
         else if (strcmp(rq->key, plan_event_id(rq->events[0]).text) != 0)
                 fail("event " MARK " has the Idempotency-Key %s instead of its id", rq->events[0], rq->key);
@@ -158,8 +160,8 @@ void requests_check_result(unsigned n, const cel_message *result)
 
         if (!h->is_delivered)
                 fail("the response to " MARK " is published, although it is not a success", n);
-        if (sim.plan.has_ids ? strcmp(id, plan_event_id(n).text) != 0
-                             : h->keys_n < IDEMPOTENCY_KEYS_MAX && !has_had_key(h, cel__hash_text(id, 0)))
+        if (plan_has_id(n) ? strcmp(id, plan_event_id(n).text) != 0
+                           : h->keys_n < IDEMPOTENCY_KEYS_MAX && !has_had_key(h, cel__hash_text(id, 0)))
                 fail("the response to " MARK
                      " has the message_id \"%s\" instead of the event's Idempotency-Key",
                      n, id);

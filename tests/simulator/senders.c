@@ -16,17 +16,27 @@ enum {
         QUICK_NETWORK_MS = 30,
         BLIP_MS = 20 * 1000, /* until a bridge has recovered from a lost connection or a reload */
         PATIENCE_MS = 2 * TIMEOUT_MS + 5000, /* a request may wait for room, and then for the broker */
-        DELIVERIES_MAX = 20,                 /* RabbitMQ 4 has this limit by default */
 };
+
+/* Replace the "@" of `text` by spaces, which is quicker than encoding them as JSON. Returns the result, which is yours. */
+static char *insert_padding(const char *text, size_t bytes)
+{
+        size_t head = strcspn(text, "@"), tail = strlen(text + head);
+        char *body = malloc(head + bytes + tail);
+
+        cel_assert(body);
+        memset(mempcpy(body, text, head), ' ', bytes);
+        memcpy(body + head + bytes, text + head + 1, tail);
+        return body;
+}
 
 /* A notification is the text of its JSON within an envelope. All that tells two events apart stands behind the padding. Returns the body,
  * which is yours. */
 static char *make_body(unsigned n)
 {
         const event *e = &sim.events[n];
-        json_t *value = json_pack("{s:{s:o, s:o, s:i, s:o*, s:s*}}", "payload", "padding",
-                                  json_sprintf("%*s", (int)e->padding_bytes, ""), "event",
-                                  json_sprintf(MARK, n), "key", plan_key_in_body(e), "call",
+        json_t *value = json_pack("{s:{s:o, s:o, s:i, s:o*, s:s*}}", "payload", "padding", json_string("@"),
+                                  "event", json_sprintf(MARK, n), "key", plan_key_in_body(e), "call",
                                   plan_has_calls() ? json_sprintf("~%u", e->call.number) : NULL, "id",
                                   sim.plan.has_split ? plan_event_id(n).text : NULL);
 
@@ -41,7 +51,8 @@ static char *make_body(unsigned n)
                 json_decref(value);
                 value = json_pack("{s:s, s:s}", "oslo.version", "2.0", "oslo.message", inner);
         }
-        char *body = json_dumps(value, 0);
+        cel_auto_free char *text = json_dumps(value, 0);
+        char *body = insert_padding(text, e->padding_bytes);
 
         json_decref(value);
         if (e->is_garbled)
@@ -78,17 +89,20 @@ void senders_declare(host *h, bool is_otherwise)
         cel_assert(cel_headers_new(&arguments) >= 0);
         if (p->is_quorum)
                 cel_headers_set_str(arguments, "x-queue-type", "quorum");
-        if (p->is_quorum && plan_has_delivery_limit())
-                cel_headers_set_int(arguments, "x-delivery-limit", DELIVERIES_MAX);
+        if (p->is_quorum && p->queue_limit != NO_LIMIT)
+                cel_headers_set_int(arguments, "x-delivery-limit", p->queue_limit);
         if (p->is_ordered && !p->is_alone)
                 cel_headers_set_bool(arguments, "x-single-active-consumer", true);
         if (is_otherwise)
                 cel_headers_set_int(arguments, "x-max-length", 10 * PLANNED_EVENTS_MAX);
         broker_begin(&h->broker);
         if (p->source == FROM_QUEUE || is_otherwise)
-                vhost_declare_queue(
-                        &h->broker.vhost,
-                        &(cel_queue){.name = SOURCE_QUEUE, .durable = true, .arguments = arguments}, &state);
+                vhost_declare_queue(&h->broker.vhost,
+                                    &(cel_queue){.name = SOURCE_QUEUE,
+                                                 .durable = true,
+                                                 .auto_delete = p->is_auto_delete,
+                                                 .arguments = arguments},
+                                    &state);
         if (p->source == FROM_BINDING || p->source == FROM_NOTIFICATIONS)
                 vhost_declare_exchange(&h->broker.vhost, "shop", "topic",
                                        (p->source == FROM_BINDING || p->is_quorum) != is_otherwise, false);
@@ -112,9 +126,40 @@ void senders_declare_dead_letters(host *h, unsigned route, unsigned limit)
         broker_commit(&h->broker);
 }
 
+/* The headers that the event's past has left. Returns the headers, which are yours, or NULL for a fresh event. */
+static cel_headers *make_headers(unsigned n)
+{
+        past p = sim.events[n].past;
+        cel_headers *headers = NULL;
+
+        if (p == PAST_FRESH)
+                return NULL;
+        cel_assert(cel_headers_new(&headers) >= 0);
+        cel_headers_set_str(headers, "x-celadon-origin-exchange", "shop");
+        cel_headers_set_str(headers, "x-celadon-origin-routing-key", "notifications.info");
+        cel_headers_set_str(headers, "x-celadon-origin-queue", p == PAST_DIVERTED ? "first" : SOURCE_QUEUE);
+        cel_headers_set_str(headers, p == PAST_MOVED ? "x-celadon-idempotency-key" : "x-celadon-origin-key",
+                            plan_event_id(n).text);
+        if (p != PAST_DIVERTED)
+                cel_headers_set_str(headers, "x-celadon-route", route_names[0]);
+        if (p == PAST_PARKED || p == PAST_MOVED)
+                cel_headers_set_int(headers, "x-celadon-attempts", 1);
+        if (p == PAST_PARKED)
+                cel_headers_set_str(headers, "x-celadon-parked-because", "breaker");
+        if (p == PAST_REPLAYED)
+                cel_headers_set_int(headers, "x-celadon-replays", 1);
+        if (p == PAST_MOVED)
+                cel_headers_set_str(headers, "x-celadon-reason", "http_status");
+        else
+                cel_headers_set_int(headers, "x-celadon-not-before", 0);
+        return headers;
+}
+
 static void publish_event(unsigned n, const char *body)
 {
-        bool is_direct = sim.plan.source == FROM_QUEUE;
+        static const char *const pasts[PASTS] = {"", " (parked)", " (replayed)", " (moved)", " (diverted)"};
+        cel_auto(cel_headers) *headers = make_headers(n);
+        bool is_direct = sim.plan.source == FROM_QUEUE || headers;
         host *h = &sim.hosts[sim.events[n].host];
         const event_id id = plan_event_id(n);
         const cel_message message = {
@@ -123,6 +168,7 @@ static void publish_event(unsigned n, const char *body)
                 .content_type = "application/json",
                 .message_id = sim.plan.has_ids && sim.plan.source != FROM_NOTIFICATIONS ? id.text : NULL,
                 .delivery_mode = 2,
+                .headers = headers,
                 .body = body,
                 .body_bytes = strlen(body)};
 
@@ -132,7 +178,8 @@ static void publish_event(unsigned n, const char *body)
         broker_begin(&h->broker);
         int r = store_publish(&h->broker.vhost.store, &message, true);
 
-        tell("service", "publishes " MARK "%s", n, r < 0 ? ", and no queue takes it" : "");
+        tell("service", "publishes " MARK "%s%s", n, pasts[sim.events[n].past],
+             r < 0 ? ", and no queue takes it" : "");
         broker_commit(&h->broker);
         if (r >= 0)
                 ledger_note_accepted(n);

@@ -94,6 +94,7 @@ static unsigned inject_faults(cel_ctx *ctx)
                 bridges_check_ends();
         }
         cel_scope_close(ctx, faults);
+        sim.api = API_WELL;
         return left;
 }
 
@@ -140,6 +141,9 @@ static void open_brokers(cel_ctx *ctx)
                 h->name = h == sim.hosts ? "broker" : "broker 2";
                 broker_open(ctx, &h->broker);
                 h->broker.vhost.has_4_3_timeouts = sim.plan.has_4_3_timeouts;
+                h->broker.vhost.policy.queue = SOURCE_QUEUE;
+                h->broker.vhost.policy.delivery_limit = sim.plan.queue_limit;
+                h->broker.commit_ms = sim.plan.commit_ms;
                 queueing_watch_broker(&h->broker);
                 senders_declare(h, false);
                 for (unsigned route = 0; sim.plan.dead_letter_limit > 0 && route < sim.plan.routes_n; route++)

@@ -9,6 +9,7 @@
  *     faults.c        what goes wrong
  *     endings.c       the last fault of a run, which can strand events
  *     ledger.c        check: no event is lost
+ *     requeues.c      check: a bridge's requeues, closes and reconnects cost no event
  *     progress.c      check: each event is settled in time, or shown as blocking; the operator's `skip`
  *     truth.c         check: no processed event is reported as not delivered
  *     dead_letters.c  check: the manual allows each dead letter
@@ -48,6 +49,8 @@ enum {
         RESPONSE_BYTES_MAX = 16384, /* of a bridge's response to a client */
         TIMEOUT_MS = 10 * 1000,     /* of the bridge's requests, and of those that come to it */
         DRAIN_MS = 15 * 1000,
+        DEFAULT_LIMIT = 20, /* the delivery limit of RabbitMQ 4, and of a route */
+        NO_LIMIT = 1000 * 1000 * 1000,
         /* For the next event to be settled after the faults. A denied channel is requested again after 10 minutes. */
         RECOVERY_MS = 20 * 60 * 1000,
 };
@@ -90,7 +93,16 @@ typedef enum api_state {
         API_STATES
 } api_state;
 
-typedef enum ending { ENDS_QUIETLY, ENDS_SCALED_DOWN, ENDS_RESTARTED, ENDS_WITH_RECOVERIES } ending;
+typedef enum ending {
+        ENDS_QUIETLY,
+        ENDS_SCALED_DOWN,
+        ENDS_RESTARTED,
+        ENDS_WITH_RECOVERIES,
+        ENDS_WITH_OUTAGE
+} ending;
+
+/* What has happened to an event before it reaches the source queue. An operator has moved a PAST_MOVED event there from a dead-letter queue. */
+typedef enum past { PAST_FRESH, PAST_PARKED, PAST_REPLAYED, PAST_MOVED, PAST_DIVERTED, PASTS } past;
 
 typedef enum on_block { ON_BLOCK_DEAD_LETTER, ON_BLOCK_STOP, ON_BLOCK_WAIT } on_block;
 
@@ -120,6 +132,7 @@ typedef struct plan {
         bool has_results; /* the route publishes each successful response to RESULTS_QUEUE */
         bool has_busy_operator; /* many faults are dead-letter commands */
         ending ending;
+        bool outage_is_pause; /* with ENDS_WITH_OUTAGE; otherwise the API is unwell */
         bool is_choppy; /* calls or notifications, with only such faults as is_blip() in faults.c names */
         bool has_final_replay; /* when all events have come to their end, the API is mended and dead letters are replayed */
         bool has_tenants; /* an event's key is its `isolation_key` */
@@ -133,6 +146,12 @@ typedef struct plan {
         unsigned prefetch;           /* of an ordered route; 0: the default */
         bool has_divert;             /* the route diverts DIVERTED_KEY */
         bool has_quick_retry;        /* the routes do not set `backoff` */
+        unsigned queue_limit;        /* the delivery limit of a quorum source queue, or NO_LIMIT */
+        unsigned stated_limit; /* the route's `delivery_limit`, or NO_LIMIT for `none`; 0: the default */
+        bool is_near_limit;    /* the faults only spend deliveries, and let the broker store every copy */
+        bool is_auto_delete;   /* the source queue */
+        bool is_heavy;         /* the events have mixed sizes, and together far exceed mem_max */
+        int64_t commit_ms;     /* see broker.commit_ms */
 } plan;
 
 /* The latest call that a client has made for an event. */
@@ -160,6 +179,7 @@ typedef struct event {
         unsigned key;
         unsigned host; /* in sim.hosts */
         size_t padding_bytes;
+        past past;
         bool is_bad;     /* the API rejects it */
         bool is_garbled; /* bad, and not JSON */
         bool is_unsendable; /* garbled or unmatched: it becomes one dead letter for all routes, without a request */
@@ -182,11 +202,24 @@ typedef struct event {
         unsigned refused_connections_before; /* sim.refused_connections at that time */
         int64_t delivery_count_max;          /* the highest x-delivery-count */
         unsigned untried_n;                  /* of these, deliveries of a message that records no attempt */
+        const struct instance *requeued_by;  /* borrowed; NULL: no bridge has chosen its last requeue */
+        unsigned requeues_n, resubscriptions_n; /* by bridges that were neither ending nor reloading */
+        int64_t loop_began_ms;
+        unsigned loop_n;            /* such requeues since then */
+        bool may_have_lost_backoff; /* it was requeued other than by a resubscription */
         history routes[ROUTES_MAX];
         call call;
         unsigned given_on[OPERATOR_PLACE + 1];  /* the cable on which the broker gave it to each place last */
         bool is_taken_back[OPERATOR_PLACE + 1]; /* since then, while that bridge was frozen */
 } event;
+
+/* A bridge's latest consumer of one queue. */
+enum { SUBSCRIPTIONS_MAX = 16 };
+typedef struct subscription {
+        uint64_t queue, arguments; /* hashes */
+        unsigned prefetch;
+        int64_t reloaded_ms; /* the bridge's at that time; -1: a reload was in progress */
+} subscription;
 
 /* One life of a bridge, or one command of the operator. */
 typedef struct instance {
@@ -199,7 +232,9 @@ typedef struct instance {
         bool is_killed, is_stopping, has_ended;
         int64_t ready_ms;  /* since when its routes consume; INT64_MAX: not yet */
         int64_t thawed_ms; /* when it was frozen last, or will be */
-        int64_t reloaded_ms;
+        int64_t reloaded_ms, stopped_ms, failed_over_ms; /* 0: never */
+        bool has_reached_mem_max;
+        subscription subscriptions[SUBSCRIPTIONS_MAX];
         bool is_pausing;        /* an operator is about to pause the first route, or has not resumed it yet */
         int64_t paused_ms;      /* since when that route is known to be paused; 0: it is not */
         unsigned allocation;    /* this one fails, of the first turn that has so many; 0: none does */
@@ -293,7 +328,8 @@ typedef struct simulation {
         cel_semaphore *turns;  /* owned; a permit for each event that may be sent by now */
         int64_t blips_ms[2];   /* when the last two faults struck that must cost no reply, the latest first */
         bool had_severe_fault; /* any other */
-        bool was_short_of_memory, had_clock_jump, had_freeze;
+        bool was_short_of_memory, had_clock_jump, had_freeze, has_reached_mem_max;
+        bool had_harmful_fault;    /* which can keep a broker from storing a message */
         unsigned harmful_faults_n; /* faults that can interrupt a command, and are not over */
         bool is_operator_read_only;
         bool is_over;
@@ -356,16 +392,22 @@ static inline bool plan_diverts(unsigned n)
         return sim.plan.has_divert && sim.events[n].key == DIVERTED_KEY;
 }
 
-/* An event that blocks its key for long would reach any delivery limit. */
-static inline bool plan_has_delivery_limit(void)
+/* Is the event's Idempotency-Key plan_event_id()? */
+static inline bool plan_has_id(unsigned n)
 {
-        return sim.plan.on_block == ON_BLOCK_DEAD_LETTER && sim.plan.consumer_timeout_s == 0;
+        return sim.plan.has_ids || sim.events[n].past != PAST_FRESH;
 }
+
+/* The delivery limit that the route states or assumes, or NO_LIMIT. */
+unsigned plan_assumed_limit(void);
 
 /* --- faults.c --------------------------------------------------------------------------------- */
 
 /* A task that injects one fault, and ends when the fault is over. */
 int faults_strike(cel_ctx *ctx, void *unused);
+
+/* Likewise for hours: the API is unwell, or the only bridge is paused. */
+int faults_strike_long(cel_ctx *ctx, void *unused);
 
 /* A task that applies plan.consumer_timeout_s, until it is cancelled. */
 int faults_time_out_consumers(cel_ctx *ctx, void *unused);
@@ -417,6 +459,24 @@ void ledger_mend_api(void);
 
 /* The first event that has not come to its end; 0: all have. */
 unsigned ledger_find_unfinished(void);
+
+/* --- requeues.c ------------------------------------------------------------------------------- */
+
+/* A broker requeues event `n`, which the bridge has held. */
+void requeues_note(const instance *bridge, unsigned n, broker_cause cause);
+
+/* May the source queue drop event `n` at its delivery limit? */
+bool requeues_may_drop(unsigned n);
+
+/* May the broker's current transaction delete an auto-delete queue that has events? */
+bool requeues_may_auto_delete(const broker *b);
+
+/* A bridge or a command closes a channel that still holds back the acknowledgement of event `n`. */
+void requeues_check_dropped_ack(const instance *from, unsigned n);
+
+/* A bridge begins to consume a queue. */
+void requeues_check_consumer(const cable *c, const char *queue, unsigned prefetch,
+                             const cel_headers *arguments);
 
 /* --- progress.c ------------------------------------------------------------------------------- */
 

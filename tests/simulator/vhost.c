@@ -8,6 +8,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* A message that is requeued too often is dropped. No queue here reaches its delivery limit and has a dead-letter exchange.
  *
@@ -53,6 +54,9 @@ enum {
         DROP_UNSYNCED,
         ADD_RETURNS,
         RAISE_LIMIT,
+        SPARE_DELIVERIES,
+        RANK_REQUEUE,
+        ABANDONED,
 };
 
 static const char *const texts[VHOST_STATEMENTS_MAX] = {
@@ -74,6 +78,12 @@ static const char *const texts[VHOST_STATEMENTS_MAX] = {
         [ADD_RETURNS] =
                 "UPDATE messages SET returns = returns + ?, returned = 1 WHERE queue = (SELECT id FROM queues WHERE name = ? AND quorum)",
         [RAISE_LIMIT] = "UPDATE queues SET delivery_limit = delivery_limit + ? WHERE name = ?",
+        [SPARE_DELIVERIES] =
+                "SELECT min(delivery_limit - returns) FROM messages JOIN queues ON queues.id = queue WHERE name = ? AND delivery_limit < 100",
+        [RANK_REQUEUE] =
+                "UPDATE messages SET rank = iif((SELECT quorum FROM queues WHERE id = queue), ?, rank) WHERE id = ? AND lease = ?",
+        [ABANDONED] =
+                "SELECT 1 FROM queues WHERE id = ?1 AND auto_delete AND NOT EXISTS (SELECT 1 FROM consumers WHERE queue = ?1 AND room > 0)",
 };
 
 /* Run one of these statements, or begin a query: then true says that there is a row. */
@@ -246,6 +256,8 @@ static bool create_queue(vhost *v, const cel_queue *queue)
         if (store_declare(&v->store, queue, false) < 0)
                 return vhost_refuse(v, AMQP_PRECONDITION_FAILED, "PRECONDITION_FAILED - %s", v->store.db.why);
         cel_headers_get_int(queue->arguments, "x-delivery-limit", &limit);
+        if (v->policy.queue && strcmp(queue->name, v->policy.queue) == 0)
+                limit = MIN(limit, v->policy.delivery_limit);
         RUN(v, DESCRIBE_QUEUE, "iiibt", (int64_t)queue->durable, (int64_t)is_quorum, limit, arguments, n,
             queue->name);
         return true;
@@ -296,6 +308,14 @@ bool vhost_is_quorum(vhost *v, const char *queue)
 
         sql_end(&v->statements[FIND_QUEUE]);
         return is_quorum;
+}
+
+bool vhost_is_abandoned(vhost *v, int64_t queue)
+{
+        bool is_abandoned = QUERY(v, ABANDONED, "i", queue);
+
+        sql_end(&v->statements[ABANDONED]);
+        return is_abandoned;
 }
 
 static bool lacks_argument(vhost *v, const char *queue, const cel_headers *arguments, const char *name)
@@ -373,6 +393,20 @@ void vhost_add_deliveries(vhost *v, const char *queue, int64_t n)
 {
         RUN(v, ADD_RETURNS, "it", n, queue);
         RUN(v, RAISE_LIMIT, "it", n, queue);
+}
+
+void vhost_spend_deliveries(vhost *v, const char *queue, int64_t left)
+{
+        cel_assert(QUERY(v, SPARE_DELIVERIES, "t", queue));
+        int64_t n = take_number(&v->statements[SPARE_DELIVERIES]) - left;
+
+        if (n > 0)
+                RUN(v, ADD_RETURNS, "it", n, queue);
+}
+
+bool vhost_prepare_requeue(vhost *v, int64_t consumer, int64_t message)
+{
+        return RUN(v, RANK_REQUEUE, "iii", INT32_MIN + v->requeues_n++, message, consumer) > 0;
 }
 
 int64_t vhost_delivery_count(vhost *v, int64_t message)

@@ -16,6 +16,11 @@ typedef struct vhost {
         bool has_4_3_timeouts; /* see broker_time_out_consumers() */
         bool takes_no_queues;  /* its limit is reached */
         struct {
+                const char *queue; /* borrowed; NULL: there is no policy */
+                int64_t delivery_limit;
+        } policy;           /* applies when the queue is created */
+        int64_t requeues_n; /* in all queues */
+        struct {
                 uint16_t code;
                 char text[NAME_BYTES];
         } refusal; /* the last one */
@@ -40,6 +45,9 @@ bool vhost_bind(vhost *v, const char *queue, const char *exchange, const char *k
 
 bool vhost_is_quorum(vhost *v, const char *queue);
 
+/* Is this an auto-delete queue whose consumers are all cancelled? */
+bool vhost_is_abandoned(vhost *v, int64_t queue);
+
 /* May a consumer with these arguments have the queue? */
 bool vhost_may_consume(vhost *v, const char *queue, const cel_headers *arguments);
 
@@ -63,6 +71,13 @@ void vhost_lose_unsynced(vhost *v);
 
 /* Add `n` to the delivery count of each message of a quorum queue, and to the queue's delivery limit. */
 void vhost_add_deliveries(vhost *v, const char *queue, int64_t n);
+
+/* Raise the delivery counts of a quorum queue's messages alike, until the highest count is `left` below the queue's limit. */
+void vhost_spend_deliveries(vhost *v, const char *queue, int64_t left);
+
+/* Call this before a requeue. A quorum queue puts the message behind earlier requeues, and ahead of new messages. Returns false if the consumer
+ * no longer holds the message. */
+bool vhost_prepare_requeue(vhost *v, int64_t consumer, int64_t message);
 
 /* How often a message of a quorum queue has been given back; 0 in any other queue. Needs no transaction. */
 int64_t vhost_delivery_count(vhost *v, int64_t message);
