@@ -281,15 +281,16 @@ TEST(the_oldest_message_gets_the_memory_of_the_last_body)
         world w;
 
         world_init_with_limit(&w, LIMIT_BYTES, &memory);
-        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 1, 0); /* a blocked handler of another listener */
         cel_notification_listener_pause(w.listener);
         for (unsigned i = 0; i < 6; i++)
                 deliver_long(&w, LIMIT_BYTES / 10, text_value);
         CHECK_INT(cel_memory_limit_given_back(memory), 0);
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES / 5,
+                         0); /* blocked handlers of another listener */
         cel_notification_listener_resume(w.listener);
         open_gate(&w);
         CHECK_STR(w.settled, "aaaaaq");
-        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, 1);
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES / 5);
         world_fini_with_limit(&w, memory);
 }
 

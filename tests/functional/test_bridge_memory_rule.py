@@ -152,6 +152,14 @@ def test_a_route_that_is_full_of_large_events_leaves_another_route_its_concurren
     poll(lambda: len(held_api.held) == 1 + 16, '16 requests in flight')
 
 
+def test_two_full_routes_leave_memory_for_a_large_event_with_two_copies(bus, held_api, start):
+    bridge = start(128, first=BLOCKING, second=BLOCKING, jq={'to': {'url': held_api.server.url, 'transform': {'jq': '.'}}})
+    for name in 'first', 'second':
+        fill(bus, bridge, name, event('held', MIB, is_dense=False), 10)
+    publish(bus, 'jq', [event('free', 8 * MIB, is_dense=False), event('free', 200)])
+    poll(lambda: len(held_api.accepted) == 2, 'both events')
+
+
 @pytest.mark.long
 @pytest.mark.parametrize('sizes', [[8 * KIB], [KIB] * 18 + [12 * KIB, 130 * KIB]], ids=['equal', 'mixed'])
 def test_the_mem_max_of_the_payments_recipe_holds_5000_payments_of_8_kib(bus, held_api, start, sizes):
