@@ -101,6 +101,17 @@ def test_a_refused_webhook_is_logged_and_listed_without_its_body_or_secret(tmp_p
     assert 'contains a dot' in top and 'secret' not in f'{lines}{failures}{top}'
 
 
+def test_top_names_the_reason_why_a_webhook_was_not_authenticated(tmp_path, ask):
+    signed = {'name': 'signed', 'from': {'http': {'path': '/signed', 'signature': {'scheme': 'github', 'secrets': 'env:TOKEN'}}},
+              'to': {'queue': 'q'}, 'max_message': 100}
+    bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), signed, admin={'listen': '127.0.0.1:0'}, environment={'TOKEN': 'secret-token'})
+    admin = Admin(bridge)
+    for body, reason in (b'{}', 'HTTP 401: the signature matches none'), (b'x' * 101, 'HTTP 413: the limit for this route'):
+        client.send('/signed', body, **{'X-Hub-Signature-256': f'sha256={"0" * 64}'})
+        assert reason in run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
+    assert admin.ask('/failures').json() == []
+
+
 def test_refusals_have_a_rate_limit_that_other_clients_cannot_use_up(tmp_path, ask):
     bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), {'name': 'a', 'from': {'http': '/a'}, 'match': ['json:/a exists'], 'to': {'queue': 'q'}},
                          admin={'listen': '127.0.0.1:0'})
@@ -130,6 +141,7 @@ def test_a_full_disk_counts_every_lost_line_and_the_next_line_is_whole(tmp_path,
             resource.prlimit(bridge.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
             last = client.send('/orders')[1]['id']
             assert b'\nceladon_bridge_log_lost_total 20\n' in admin.send('/metrics', None, 'GET')[1]
+            assert 'log lines that could not be written: 20;' in run_program('top', '--admin', f'127.0.0.1:{admin_port}').stdout
             lines = log.read_text().splitlines()
         finally:
             process.end(bridge)
