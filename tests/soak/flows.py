@@ -23,7 +23,8 @@ from parts.production import as_list
 from parts.rabbitmq import connect
 
 EVENT_ID = re.compile(r'flow-(\d+)-(\d+)')
-ORDER_KEYS = 4
+ORDER_KEYS = 3  # odd, so that two competing consumers would share each key
+FAILURE_S = 1  # a failing request lasts until the next event of its key is in the queue
 SEND_TIMEOUT_S = 10
 
 
@@ -59,7 +60,7 @@ class Flow:
 
     def respond(self, number):
         """The API's status. Some events fail once. Some events are rejected, if the route has the default handling of a 422."""
-        if number % 10 == 5 and number not in self._failed:
+        if number % 20 == 5 and number not in self._failed:
             self._failed.add(number)
             return 500
         if number % 20 == 2 and not self.route.keys() & {'order', 'profile', 'status', 'strict', 'batch', 'on_reject'}:
@@ -115,6 +116,7 @@ class Flows(list):
             with self._lock:
                 statuses = [flow.respond(number) for flow, number in self.events_in(f'{request.body} {request.path} {request.headers}')
                             if flow.route.get('name') == route]
+            visit.pause(FAILURE_S if 500 in statuses else 0)
             visit.answer(request, max(statuses, default=200), body=b'')
 
 
