@@ -72,6 +72,8 @@ TEST(other_users_leave_freed_memory_to_a_user_that_holds_nothing)
         cel__memory_waiter_init(&starved.waiter, tell);
         take_all(limit, &u);
         CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 70, 0, &starved.waiter));
+        /* The starved user may wait forever, so a small user continues. */
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 5, 1, 0, &u.waiter));
         cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 28);
         CHECK_INT(starved.told, 1);
         CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 70, 1, 0, &u.waiter));

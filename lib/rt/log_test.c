@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/json.h"
+#include "base/log_loss.h"
 #include "fixture.h"
 #include "test.h"
 #include <celadon/log.h>
@@ -267,8 +268,9 @@ TEST(without_a_sink_a_line_and_its_newline_go_to_standard_error_in_one_piece)
 
 static void check_line_after_dropped_lines(bool is_json, const char *pattern)
 {
-        char got[16384];
+        char got[16384], counted[64];
         int fds[2], saved = dup(STDERR_FILENO);
+        unsigned long lost_before = cel__log_lines_lost();
 
         CHECK_INT(pipe(fds), 0);
         fcntl(fds[1], F_SETPIPE_SZ, 4096);
@@ -286,6 +288,9 @@ static void check_line_after_dropped_lines(bool is_json, const char *pattern)
         CHECK(n > 0);
         got[n] = '\0';
         CHECK(matches(got, pattern));
+        snprintf(counted, sizeof(counted), is_json ? ":%lu}" : "(%lu earlier",
+                 cel__log_lines_lost() - lost_before);
+        CHECK(strstr(got, counted));
 }
 
 TEST(a_reader_that_hangs_holds_nobody_and_is_told_what_it_missed)

@@ -109,7 +109,7 @@ def test_top_names_the_reason_why_a_webhook_was_not_authenticated(tmp_path, ask)
     for body, reason in (b'{}', 'HTTP 401: the signature matches none'), (b'x' * 101, 'HTTP 413: the limit for this route'):
         client.send('/signed', body, **{'X-Hub-Signature-256': f'sha256={"0" * 64}'})
         assert reason in run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
-    assert admin.ask('/failures').json() == []
+    assert admin.ask('/failures').json() == [] and not admin.route('signed')['failing']
 
 
 def test_refusals_have_a_rate_limit_that_other_clients_cannot_use_up(tmp_path, ask):
