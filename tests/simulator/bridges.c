@@ -20,6 +20,7 @@
 
 enum {
         COMMAND_STACK_BYTES = 2 * 1024 * 1024,
+        RELOAD_MS_MAX = 3 * 60 * 1000, /* until the old routes have ended, even if the bridge is frozen */
         RESTART_MS_MIN = 100,
         RESTART_MS_MAX = 20 * 1000,
         ALLOCATIONS_MAX = 300,          /* of one turn, before the one that fails */
@@ -139,6 +140,8 @@ static void tell_log(cel_log_level level, const char *line, void *unused)
         if (strstr(line, "BRIDGE-FAILED") &&
             bridge->ready_ms == world_now_ms()) /* in the last step of its start */
                 bridge->ready_ms = INT64_MAX;
+        if (strstr(line, "BRIDGE-RELOADED"))
+                bridge->steady_ms = world_now_ms() + RELOAD_MS_MAX;
         if (strstr(line, "BRIDGE-ORDER-FAILOVER"))
                 bridge->failed_over_ms = world_now_ms();
         if (strstr(line, "MEMORY-FULL"))
@@ -279,6 +282,7 @@ void bridges_reload(instance *bridge)
 {
         sim.generation++;
         bridge->reloaded_ms = world_now_ms();
+        bridge->steady_ms = INT64_MAX;
         plan_write_configuration(configurations[bridge->place], bridge->place);
         cel_event_set(bridge->hangup);
 }

@@ -18,8 +18,8 @@ static const char schema[] =
         "ALTER TABLE messages ADD event INTEGER AS (CAST(substr(" TAIL ", instr(" TAIL
         ", x'23') + 1, 4) AS INTEGER));"
         "CREATE INDEX messages_by_event ON messages(event);"
-        "CREATE TABLE gone(event INTEGER PRIMARY KEY, queue INTEGER, at_limit INTEGER);"
-        "CREATE TRIGGER note_gone AFTER DELETE ON messages WHEN old.event > 0 BEGIN INSERT OR IGNORE INTO gone VALUES(old.event, old.queue,"
+        "CREATE TABLE gone(event INTEGER, queue INTEGER, at_limit INTEGER);"
+        "CREATE TRIGGER note_gone AFTER DELETE ON messages WHEN old.event > 0 BEGIN INSERT INTO gone VALUES(old.event, old.queue,"
         " old.returns > (SELECT delivery_limit FROM queues WHERE id = old.queue)); END;";
 
 /* Each broker's store needs its own. */
@@ -231,7 +231,8 @@ void ledger_open(void)
 {
         for (host *h = sim.hosts; h < sim.hosts + sim.plan.hosts_n; h++) {
                 *statements_of(h) = (statements){
-                        .gone.text = "SELECT event, at_limit, name FROM gone LEFT JOIN queues ON id = queue",
+                        .gone.text = /* the copies that may have an excuse come first */
+                        "SELECT event, at_limit, name FROM gone LEFT JOIN queues ON id = queue ORDER BY name IS NOT NULL, NOT at_limit, event",
                         .forget_gone.text = "DELETE FROM gone",
                         .copies.text = "SELECT count(*) FROM messages WHERE event = ?",
                         .event.text = "SELECT event FROM messages WHERE id = ?",

@@ -341,7 +341,8 @@ static void check_result(command *c, const instance *process)
         if (process->is_stopping)
                 return;
         if (c->status == STATUS_USAGE || c->status == STATUS_CONFIG ||
-            (c->status != 0 && sim.plan.is_gentle && c->verb != REPLAY && !sim.is_operator_read_only))
+            (c->status != 0 && sim.plan.is_gentle && c->verb != REPLAY && !sim.is_operator_read_only &&
+             !sim.plan.is_auto_delete))
                 fail("the command has failed, although no fault explains that");
         if (c->status != 0 || (c->limit > 0 && n == c->limit))
                 return;

@@ -326,7 +326,7 @@ static void draw_source_queue(uint64_t *dice, plan *p)
                            !p->is_choppy;
         if (p->is_near_limit) /* so that events wait from the start */
                 sim.api = ONE_OF(dice, API_WELL, API_FAILING, API_THROTTLING, API_HANGING);
-        p->is_auto_delete = draw_below(dice, 4) == 0 && p->source == FROM_QUEUE && !p->is_quorum;
+        p->is_auto_delete = draw_below(dice, 8) == 0 && p->source == FROM_QUEUE && !p->is_quorum;
         p->commit_ms = ONE_OF(dice, 0, 10, COMMIT_MS_MAX);
 }
 

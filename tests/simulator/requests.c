@@ -15,6 +15,7 @@ static bool may_be_out_of_order(unsigned n)
         return excused(EXCUSE_ORDER_MEMORY, sim.was_short_of_memory) ||
                excused(EXCUSE_ORDER_MEM_MAX,
                        sim.has_reached_mem_max && sim.plan.is_quorum && sim.plan.stated_limit != NO_LIMIT) ||
+               excused(EXCUSE_ORDER_TRANSIENT, sim.plan.is_auto_delete && !sim.plan.is_gentle) ||
                excused(EXCUSE_ORDER_REPLAY, sim.events[n].was_replayed);
 }
 

@@ -11,7 +11,6 @@
 #include <string.h>
 
 enum {
-        RELOAD_MS_MAX = DRAIN_MS + 2 * 60 * 1000,
         FAILOVER_MS_MAX = 60 * 1000,
         ARRIVAL_MS_MAX = 1000,
         LOOP_MS = 1000,
@@ -22,8 +21,7 @@ enum {
 /* Is the bridge neither ending nor replacing a route? */
 static bool is_steady(const instance *bridge)
 {
-        return !bridge->is_stopping &&
-               (bridge->reloaded_ms == 0 || world_now_ms() > bridge->reloaded_ms + RELOAD_MS_MAX);
+        return !bridge->is_stopping && world_now_ms() >= bridge->steady_ms;
 }
 
 static bool is_failing_over(const instance *bridge)
@@ -110,11 +108,12 @@ static subscription *find_subscription(instance *bridge, uint64_t queue)
 }
 
 /* A reload changes the prefetch count, and the old route may still reconnect while the new route starts. Each pass over the overdue queue
- * prefetches the number of events that are waiting. */
+ * prefetches the number of events that are waiting. A consumer with a priority only probes for a network partition. */
 void requeues_check_consumer(const cable *c, const char *queue, unsigned prefetch,
                              const cel_headers *arguments)
 {
         instance *bridge = c->owner;
+        int64_t priority;
         size_t n;
         const void *bytes = cel__headers_bytes(arguments, &n);
         const subscription now = {.queue = cel__hash_text(queue, (uint64_t)(c->host - sim.hosts)),
@@ -125,7 +124,8 @@ void requeues_check_consumer(const cable *c, const char *queue, unsigned prefetc
 
         tell(c->host->name, "%s consumes %s with the prefetch count %u and %zu bytes of arguments",
              bridge->party.name, queue, prefetch, n);
-        if (!before || strstr(queue, ".overdue"))
+        if (!before || strstr(queue, ".overdue") ||
+            cel_headers_get_int(arguments, "x-priority", &priority) == 0)
                 return;
         if (before->queue != 0 && before->reloaded_ms == bridge->reloaded_ms &&
             (before->prefetch != prefetch || before->arguments != now.arguments))

@@ -114,6 +114,8 @@ static void await_all_events(cel_ctx *ctx)
 
         progress_check(ctx, 0);
         for (unsigned n; (n = ledger_find_unfinished());) {
+                if (sim.plan.is_auto_delete) /* the service restores its queue, so that parked events can return */
+                        senders_declare(&sim.hosts[sim.events[n].host], false);
                 progress_check(ctx, n);
                 if (sim.events[n].is_poison && world_now_ms() - added_ms >= TRICKLE_MS) {
                         added_ms = world_now_ms();

@@ -233,6 +233,7 @@ typedef struct instance {
         int64_t ready_ms;  /* since when its routes consume; INT64_MAX: not yet */
         int64_t thawed_ms; /* when it was frozen last, or will be */
         int64_t reloaded_ms, stopped_ms, failed_over_ms; /* 0: never */
+        int64_t steady_ms; /* when the last reload's old routes have surely ended; INT64_MAX: a reload is pending */
         bool has_reached_mem_max;
         subscription subscriptions[SUBSCRIPTIONS_MAX];
         bool is_pausing;        /* an operator is about to pause the first route, or has not resumed it yet */
