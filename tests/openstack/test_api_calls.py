@@ -23,6 +23,7 @@ from parts.proxy import AmqpProxy
 PAGE = Path(__file__).parents[2] / 'docs/openstack/call-an-openstack-api.md'
 EXAMPLES = re.findall(r'^```yaml\n(.*?)^```$', PAGE.read_text(), re.MULTILINE | re.DOTALL)
 EVENTS = 3  # for each route and batch
+ACCEPTED = r' .*(status:|HTTP/1\.1) 20\d'  # the end of a line in the access log of eventlet or uWSGI
 NO_TOKEN_CACHE = {'keystone_authtoken': {'token_cache_time': -1}}  # else an API accepts a revoked token for five minutes
 
 CALLER = '''
@@ -152,12 +153,12 @@ class Batch:
             site.client('power').cast({}, 'set_power', server=server, action=action)
 
     def count_requests(self):
-        """For each notification, how often its API got the bridge's request."""
+        """For each notification, how often its API has accepted the bridge's request."""
         count = self._site.count_requests
         return [*(count('nova-api', f'Creating event network-changed:{port}') for port in self._ports),
-                *(count('nova-api', rf'(wsgi\.server|pid:).*PUT /v2.1/os-quota-sets/{project}') for project in self._projects),
-                *(count('neutron', f'PUT /v2.0/networks/{network} ') for network in self._networks),
-                count('nova-api', rf'(wsgi\.server|pid:).*PUT /v2.1/servers/{self._new_server}/tags/unreviewed')]
+                *(count('nova-api', rf'(wsgi\.server|pid:).*PUT /v2.1/os-quota-sets/{project}{ACCEPTED}') for project in self._projects),
+                *(count('neutron', f'PUT /v2.0/networks/{network}{ACCEPTED}') for network in self._networks),
+                count('nova-api', rf'(wsgi\.server|pid:).*PUT /v2.1/servers/{self._new_server}/tags/unreviewed{ACCEPTED}')]
 
     def _read_groups(self, project):
         return self._site.admin.send('GET', 'identity', f'/groups?name=members-{project}')['groups']
@@ -220,11 +221,11 @@ def test_requests_that_are_repeated_after_a_kill_do_no_harm(site):
 
 
 def test_events_wait_while_keystone_and_the_apis_are_down(site):
-    apis = 'keystone', 'neutron', 'nova-api'
+    """uWSGI accepts connections while it loads an API. The bridges are suspended meanwhile, so that no timeout repeats a request."""
     with site.run_bridges() as bridges:  # which declare the queues
         site.settle(bridges)
     batch = Batch(site)
-    for name in apis:
+    for name in 'keystone', 'neutron', 'nova-api':
         site.cloud.root.stop(name)
     with site.run_bridges() as bridges:
         for bridge in bridges:
@@ -232,7 +233,13 @@ def test_events_wait_while_keystone_and_the_apis_are_down(site):
         site.cloud.start('keystone')
         for bridge in bridges:  # whose probes now go to the APIs that are still down
             bridge.wait_log('BRIDGE-AUTH-RENEWED')
-        site.cloud.start(*apis[1:])
+        with bridges[2].suspended():
+            site.cloud.start('neutron')
+            site.admin.send('GET', 'network', '/v2.0/networks')
+        bridges[2].wait_log('BRIDGE-ROUTE-CLOSED')  # else nova would accept a start, and then fail it for want of neutron
+        with bridges[0].suspended(), bridges[3].suspended():
+            site.cloud.start('nova-api')
+            site.admin.read_server(site.servers[0])
         batch.check_effects()
         assert site.settle(bridges) == {}
     assert set(batch.count_requests()) == {1}
