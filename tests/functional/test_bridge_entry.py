@@ -163,6 +163,13 @@ def test_no_message_counts_that_no_queue_has(bus, ask):
     assert bridge.drain() == 0
 
 
+def test_check_knows_that_a_binding_declares_the_queue_of_an_inbound_route(bus, api, tmp_path):
+    consumer = {'name': 'consumer', 'from': {'binding': {'exchange': 'amq.topic', 'keys': ['order.#'], 'queue': 'orders'}}, 'to': {'url': api.url}}
+    (tmp_path / 'bridge.yaml').write_text(entry_config(bus.url(), {**ORDERS, 'to': {'queue': 'orders', 'declare': False}}, consumer), encoding='utf-8')
+    done = run_program('bridge', 'check', '--online', str(tmp_path / 'bridge.yaml'))
+    assert done.returncode == 0 and 'the bridge declares it' in done.stdout and 'requests get 503' not in done.stdout
+
+
 def test_with_declare_false_the_consumer_declares_the_queue(bus, ask, tmp_path):
     """RabbitMQ rejects the consumer's declaration if the queue exists with other arguments."""
     route = {**ORDERS, 'to': {'queue': 'orders', 'declare': False}}
