@@ -117,7 +117,8 @@ def test_what_an_api_says_to_one_route_holds_for_that_route(bus, api, start_brid
     bridge = start_bridge(bridge_config(
         bus.url(), route(f'{api.url}/one', name='one', pool='one'), route(f'{api.url}/two', name='two', pool='two'))).ready()
     bus.publish(notification(1))
-    assert 'route=one ' in bridge.wait_log('BRIDGE-ROUTE-OPEN').text
+    opened = bridge.wait_log('BRIDGE-ROUTE-OPEN').text
+    assert 'route=one ' in opened and opened.endswith('; may also affect 1 more route to this server')
     bus.publish(notification(2))
     api.answered.wait_for_each({'id-1', 'id-2'}, lambda request: request.path == '/two' and request.key)
     assert bridge.drain() == 0
