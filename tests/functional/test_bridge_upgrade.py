@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A newer RabbitMQ takes the place of an old one, and another version of the bridge takes the place of this one."""
 
+import re
 import subprocess
 
 import amqp
@@ -8,6 +9,7 @@ import pytest
 
 from oracle import notification
 from parts import PATIENCE_S, Admin, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route
+from parts.production import ROOT
 from parts.rabbitmq import OWNER, Realm, Vhost
 
 RELEASES = {'0.3': '234d3ecf', '0.4': 'ace671d0', '0.5': '79f5f087', '0.6': 'bc55bd97'}
@@ -111,3 +113,17 @@ def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, sta
     poll(lambda: not any(queue.ready for name, queue in bus.queues().items() if not name.startswith('celadon.try.')), 'empty queues')
     assert bridge.drain() == 0
     assert [request.key for request in api.answered.items() if request.path == '/ordered' and request.status == 200] == [f'ordered-{n}' for n in range(5)]
+
+
+@pytest.mark.brokers
+@pytest.mark.long
+def test_the_last_release_consumes_a_quorum_pool_with_the_manuals_url_options(bus, api, start_bridge):
+    options = re.search('the URL options `(.*?)`', (ROOT / 'docs/operations/upgrading.md').read_text(encoding='utf-8'))[1]
+    with_quorum = route(api.url)
+    with_quorum['from']['notifications']['quorum'] = True
+    assert start_bridge(bridge_config(bus.url(), with_quorum)).ready().drain() == 0
+    bus.publish(notification(1))
+    url = bus.url(**dict(option.split('=') for option in options.split('&')))
+    start_bridge(bridge_config(url, route(api.url)), executable=released_program(RELEASES['0.6'])).ready()
+    bus.publish(notification(2))
+    api.answered.wait_for_each({'id-1', 'id-2'}, lambda request: request.key)
