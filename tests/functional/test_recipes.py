@@ -18,7 +18,7 @@ import uuid
 
 import pytest
 
-from parts import Admin, Certificates, Feed, Publisher, documented_config, process
+from parts import Admin, Certificates, Feed, Publisher, check_config, documented_config, process
 from parts.rabbitmq import connect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -203,6 +203,12 @@ def test_the_bridge_takes_the_place_of_a_listener_and_gives_it_back(cloud, api, 
     for service in services.values():
         from_bridge = [event for event in (about(request.body.decode()) for request in requests if is_from_bridge(request)) if event in service.sent]
         assert from_bridge == sorted(from_bridge)
+
+
+def test_check_finds_no_risk_in_the_listeners_configuration():
+    urls = {name: f'rabbit://a:b@localhost/{name}' for name in ('nova', 'neutron', 'cinder')}
+    config = documented_config('docs/openstack/replace-a-listener.md', urls, 'https://localhost')
+    assert check_config(config)[:2] == (0, '')
 
 
 def test_an_event_that_keeps_failing_does_not_stall_the_listeners_route(cloud, api, start_bridge):
