@@ -107,6 +107,16 @@ TEST(a_healthy_key_is_dominant_only_in_a_full_window)
         free(w);
 }
 
+TEST(no_key_is_dominant_if_many_keys_share_a_full_window)
+{
+        world *w = world_new();
+
+        for (int i = 0; i < 5; i++)
+                receive_key(w, WINDOW / 5, HEALTHY);
+        CHECK(!bridge_find_dominant_key(&w->route).first);
+        free(w);
+}
+
 TEST(the_keys_with_the_most_waiting_events_come_first)
 {
         world *w = world_new();

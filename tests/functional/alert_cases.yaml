@@ -345,6 +345,13 @@
     inflight{route="r"}: 0x20 1x9
     order_blocked_events{route="r"}: 0x21 7x8
     settled_total{route="r",outcome="ok"}: 0+600x26 15600x3
+- name: a strict route holds events of a healthy key, and only diverts them
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    held{route="r"}: 7x30
+    settled_total{route="r",outcome="ok"}: 600x30
+    settled_total{route="r",outcome="diverted"}: 0+600x30
 - name: a strict route has a dead letter from before the first scrape
   firing: [CeladonStrictDeadLetter]
   series:

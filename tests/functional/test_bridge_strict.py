@@ -62,6 +62,14 @@ def test_strict_changes_only_the_defaults_of_its_table(tmp_path):
         assert dict(line.strip().split(': ') for line in text.partition('with these settings:\n')[2].splitlines()) == expected, text
 
 
+@pytest.mark.parametrize('transport, has_default', [('pinned', False), ('plain', True)])
+def test_prefetch_defaults_yield_only_to_the_url_of_the_routes_transport(tmp_path, transport, has_default):
+    urls = {'plain': 'rabbit://a:b@localhost/', 'pinned': 'rabbit://a:b@localhost/?rabbit_qos_prefetch_count=132'}
+    config = yaml.safe_load(strict(urls['pinned' if has_default else 'plain'], transport=transport))
+    text = explain(tmp_path, yaml.safe_dump(config | {'transports': {transport: urls[transport]}}))
+    assert 'sends this request' in text and ('prefetch: 5000' in text) == has_default, text
+
+
 def test_the_defaults_take_effect_and_merge_with_the_status_map(tmp_path):
     text = strict(status={409: 'ok'})
     assert 'HTTP 409: ok' in explain(tmp_path, text, '--status', '409')

@@ -88,6 +88,8 @@ def test_each_host_is_checked(bus, api, tmp_path, command):
     assert check(f'{USER}:{PASSWORD}@{down},{up}') == (0, [], [down], [up], True)
     assert check(f'{USER}:not-this@localhost:{bus.broker.port},,{USER}:{PASSWORD}@{up},{down}') == (1, [f'localhost:{bus.broker.port}'], [down], [up], True)
     assert check(f'{USER}:{PASSWORD}@{up},{USER}:not-this@localhost:{bus.broker.port}') == (1, [f'localhost:{bus.broker.port}'], [], [up], True)
+    foreign = bus.broker.vhost().add_user(['.*'] * 3)  # may log in, but only to another virtual host
+    assert check(f'{USER}:{PASSWORD}@{up},{foreign}:{PASSWORD}@localhost:{bus.broker.port}') == (1, [f'localhost:{bus.broker.port}'], [], [up], True)
     assert check(f'{USER}:{PASSWORD}@{down},{down}') == (1, [], [down], [], False)
 
 
