@@ -18,7 +18,7 @@ import uuid
 
 import pytest
 
-from parts import Admin, Certificates, Feed, Publisher, check_config, documented_config, process
+from parts import Admin, Certificates, Feed, Publisher, documented_config, process, run_program
 from parts.rabbitmq import connect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -205,10 +205,11 @@ def test_the_bridge_takes_the_place_of_a_listener_and_gives_it_back(cloud, api, 
         assert from_bridge == sorted(from_bridge)
 
 
-def test_check_finds_no_risk_in_the_listeners_configuration():
+def test_check_finds_no_risk_in_the_listeners_configuration(tmp_path):
     urls = {name: f'rabbit://a:b@localhost/{name}' for name in ('nova', 'neutron', 'cinder')}
-    config = documented_config('docs/openstack/replace-a-listener.md', urls, 'https://localhost')
-    assert check_config(config)[:2] == (0, '')
+    (tmp_path / 'bridge.yaml').write_text(documented_config('docs/openstack/replace-a-listener.md', urls, 'https://localhost'))
+    done = run_program('bridge', 'check', tmp_path / 'bridge.yaml')
+    assert (done.returncode, done.stdout + done.stderr) == (0, '')
 
 
 def test_an_event_that_keeps_failing_does_not_stall_the_listeners_route(cloud, api, start_bridge):
