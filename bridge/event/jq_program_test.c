@@ -168,6 +168,9 @@ static void signal_worker(int number)
         FILE *children = fopen(path, "r");
         CHECK(children != NULL);
         CHECK_INT(fscanf(children, "%d", &pid), 1);
+        while (fscanf(children, "%d", &pid) ==
+               1) /* the killed worker of an earlier test may still be listed first */
+                ;
         fclose(children);
         CHECK_INT(kill(pid, number), 0);
 }
