@@ -158,7 +158,7 @@ TEST(one_that_wants_all_memory_ends_itself_and_nobody_else)
         world_fini(&w);
 }
 
-/* The only child that there is. */
+/* Signal the newest child. */
 static void signal_worker(int number)
 {
         char path[64];
