@@ -116,7 +116,8 @@ static bool has_failed_for(unsigned n, unsigned route, int64_t at_ms, unsigned l
 static bool has_grown_old(unsigned n, unsigned route)
 {
         unsigned limit_s = sim.plan.max_age_s > 0 ? sim.plan.max_age_s : AGE_S_DEFAULT;
-        int64_t age_ms = 0, backoff_ms = BACKOFF_MS_BASE;
+        int64_t age_ms = 0;
+        int64_t backoff_ms = BACKOFF_MS_BASE << (sim.events[n].past == PAST_PARKED); /* after one attempt */
 
         if (sim.plan.has_tenants || sim.plan.has_batches || sim.had_freeze || sim.was_short_of_memory ||
             count_refused_connections(n) > 0) {
