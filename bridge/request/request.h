@@ -35,8 +35,13 @@ int bridge_request_new(const bridge_route_config *route, const bridge_event *eve
 int bridge_request_complete(bridge_request *request, const bridge_attempt *attempt,
                             cel_http_request *ret_http);
 
-/* The body before `compression`, and the id by which an API names the event: `per_item.event_id`, a CloudEvent's own id, or the key. Borrowed. */
+/* The body; borrowed. With `compression`, the first bridge_request_complete() replaces the body. */
 const char *bridge_request_body(const bridge_request *request, size_t *ret_bytes);
+
+/* The size of the request's copy of the body, or of the copy that compression will make. */
+size_t bridge_request_copy_bytes(const bridge_request *request);
+
+/* The id by which an API names the event: `per_item.event_id`, a CloudEvent's own id, or the key. Borrowed. */
 const char *bridge_request_id(const bridge_request *request);
 
 typedef enum bridge_content {
