@@ -95,6 +95,7 @@ typedef struct cel_rpc_server_stats {
         uint64_t replies_lost;       /* nobody took them within 60 s */
         unsigned running, waiting;   /* handlers now, requests for a handler now */
         unsigned replying;           /* replies on their way now */
+        bool lacks_memory;           /* a request waits because of a memory limit */
         void *reserved[4];           /* for members of later versions: zero */
 } cel_rpc_server_stats;
 

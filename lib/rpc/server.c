@@ -502,5 +502,8 @@ int cel_rpc_server_open(cel_ctx *ctx, cel_transport *transport, const cel_target
 
 cel_rpc_server_stats cel_rpc_server_get_stats(const cel_rpc_server *server)
 {
-        return server->stats;
+        cel_rpc_server_stats stats = server->stats;
+
+        stats.lacks_memory = !cel__list_empty(&server->starved) && !server->intake.paused;
+        return stats;
 }
