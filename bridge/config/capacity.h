@@ -25,10 +25,6 @@ bridge_capacity bridge_capacity_get(void);
 void bridge_judge_capacity(const bridge_config *config, const bridge_capacity *capacity,
                            bridge_findings *findings);
 
-/* The bytes that a route needs for an event, without the message itself and its parsed JSON. `route` is NULL for a shared source. */
-size_t bridge_measure_handler(const bridge_config *config, const bridge_route_config *route, const char *body,
-                              size_t n);
-
 /* The prefetch count for each of a route's queues that follows from `concurrency` and `lane_depth`. route/prefetch.h has the effective count. */
 unsigned bridge_derive_prefetch(const bridge_route_config *route, unsigned queues_n);
 

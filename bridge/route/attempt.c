@@ -6,6 +6,7 @@
 #include "bridge/request/target.h"
 #include "bridge/route/dead_letter.h"
 #include "bridge/route/journal.h"
+#include "bridge/route/request_memory.h"
 #include "bridge/route/settle.h"
 #include "bridge/route/waiting.h"
 
@@ -148,6 +149,7 @@ int bridge_make_attempt(cel_ctx *ctx, bridge_delivery *d, bridge_outcome *ret_ou
                 bridge_meter_attempt(&route->meter, ret_outcome, &(cel_http_timings){0}, 0);
                 return 0;
         }
+        bridge_memory_update(d);
         r = bridge_send(ctx, route, &http, &d->attempts, ret_outcome, &response);
         if (r >= 0 && caller)
                 judge_for_caller(caller, &response, ret_outcome);

@@ -17,7 +17,7 @@ CEL_BEGIN
 /* Make a limit of `bytes_max` for users on one loop. A message that waits counts with its body. One that is handled counts with three
  * times its text, 16 KiB, and what it takes to parse it if it is JSON: up to 82 times its text, where values are very short. One message
  * may take three eighths of the limit, a larger one is invalid; and a response an eighth, its client cuts off the rest. Only messages
- * whose bodies alone are larger than that go beyond the limit. A listener or server that holds memory leaves a third as much to the others.
+ * whose bodies alone are larger than that go beyond the limit. A listener or server that holds memory leaves some to the others.
  * What each user does when there is no room is said where it takes the limit.
  * Owns:   *ret_limit is yours; free it when its users are gone, and their responses.
  * Errors: CEL_ENOMEM. */

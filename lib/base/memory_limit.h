@@ -2,11 +2,12 @@
  *
  * The inside of a cel_memory_limit. All users of a limit are on one loop. A limit that is NULL allows everything.
  *
- * Design notes. Listeners and RPC servers draw on one pool, which is the limit without a reserve. A user that holds memory must leave a third as
- * much free, so one user gets three quarters of the pool. A user that holds nothing may take the rest, and large users wait until it has.
+ * Design notes. Listeners and RPC servers draw on one pool. The pool is the limit without a reserve, which fits one message of the largest size.
+ * Only a user's first message may take the reserve. A user also leaves a ninth as much free as it holds, so one user cannot take the whole pool.
  *
- * The reserve is for responses and for scratch: memory that a handler frees before it waits, such as parsed JSON. One task runs at a time, so
- * only the largest scratch counts. */
+ * A handler of the public API is charged up to 85 times its body, so handlers also leave memory for waiting bodies, and all messages leave memory
+ * for responses. The bridge's handlers are charged what they hold, and its responses share the reserve. Otherwise a route could not use half of
+ * the limit. */
 #ifndef CEL_BASE_MEMORY_LIMIT_H
 #define CEL_BASE_MEMORY_LIMIT_H
 
@@ -56,9 +57,8 @@ struct cel_memory_limit {
         const cel__memory_share *beyond;
         const cel__memory_waiter *starved; /* a waiting user that holds nothing; NULL: none */
         size_t wanted;                     /* the free memory that `starved` needs */
-        size_t scratch;                    /* see cel__memory_count_scratch() */
-        unsigned scratch_n;
-        size_t untrimmed; /* bytes that were charged since the last malloc_trim() */
+        bool is_measured;                  /* listeners have a measure_handler; see the design notes */
+        size_t untrimmed;                  /* bytes that were charged since the last malloc_trim() */
 };
 
 void cel__memory_waiter_init(cel__memory_waiter *waiter, void (*on_free)(cel__memory_waiter *waiter));
@@ -72,16 +72,13 @@ size_t cel__memory_for_message(size_t n);
 /* The most that one may take. */
 size_t cel__memory_message_max(const cel_memory_limit *limit);
 
-/* May a user that holds `own` bytes take `more` bytes for a message, whose handler needs `scratch`? If not, `waiter` is told when memory is freed,
- * and must then call cel__memory_stop_waiting(). */
-bool cel__memory_may_grow(cel_memory_limit *limit, cel__memory_use use, size_t own, size_t more,
-                          size_t scratch, cel__memory_waiter *waiter);
+/* May a user that holds `own` bytes raise a message's charge from `charged` to `bytes`? If not, `waiter` is told when memory is freed, and must
+ * then call cel__memory_stop_waiting(). */
+bool cel__memory_may_grow(cel_memory_limit *limit, cel__memory_use use, size_t own, size_t charged,
+                          size_t bytes, cel__memory_waiter *waiter);
 
 /* Other users need not leave memory to `waiter` any more. */
 void cel__memory_stop_waiting(cel_memory_limit *limit, cel__memory_waiter *waiter);
-
-/* A handler with a scratch of `bytes` starts (`change` is 1) or ends (-1). */
-void cel__memory_count_scratch(cel_memory_limit *limit, size_t bytes, int change);
 
 /* A message is not kept. Tells so, every ten seconds at most. */
 void cel__memory_note_full(cel_memory_limit *limit, cel_time now);

@@ -16,23 +16,47 @@ static void tell(cel__memory_waiter *waiter)
         cel__container(waiter, user, waiter)->told++;
 }
 
-static cel_memory_limit *make(user *u)
+enum { KIB = 1024, MIB = 1024 * KIB, SMALL = 32 * KIB, LARGE = 2 * SMALL };
+
+static cel_memory_limit *make_of(size_t bytes_max, user *u)
 {
         cel_memory_limit *limit = NULL;
 
-        CHECK_INT(cel_memory_limit_new(160, &limit), 0);
+        CHECK_INT(cel_memory_limit_new(bytes_max, &limit), 0);
         cel__memory_waiter_init(&u->waiter, tell);
         return limit;
 }
 
-/* One user takes byte after byte until it is refused. Returns the bytes. */
-static size_t take_all(cel_memory_limit *limit, user *u)
+static cel_memory_limit *make(user *u)
 {
-        size_t n = 0;
+        return make_of(160, u);
+}
 
-        for (; cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, n, 1, 0, &u->waiter); n++)
-                cel__memory_hold(limit, CEL__MEMORY_HANDLED, 1, 0);
-        return n;
+static cel_memory_limit *make_like_bridge(user *u)
+{
+        cel_memory_limit *limit = make_of(160 * MIB, u);
+
+        limit->is_measured = true;
+        return limit;
+}
+
+static bool take(cel_memory_limit *limit, user *u, size_t own, size_t bytes)
+{
+        bool may = cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, own, 0, bytes, &u->waiter);
+
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, may ? bytes : 0, 0);
+        return may;
+}
+
+/* A new user takes messages of `bytes` until it is refused. Returns the sum. */
+static size_t take_all(cel_memory_limit *limit, user *u, size_t bytes)
+{
+        size_t own = 0;
+
+        while (take(limit, u, own, bytes))
+                own += bytes;
+        cel__memory_stop_waiting(limit, &u->waiter);
+        return own;
 }
 
 static void release_all(cel_memory_limit *limit, user *u)
@@ -40,62 +64,99 @@ static void release_all(cel_memory_limit *limit, user *u)
         cel__memory_stop_waiting(limit, &u->waiter);
         cel__memory_waiter_fini(&u->waiter);
         cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, limit->bytes[CEL__MEMORY_HANDLED]);
+        cel__memory_hold(limit, CEL__MEMORY_WAITING, 0, limit->bytes[CEL__MEMORY_WAITING]);
         cel_memory_limit_free(limit);
 }
 
-TEST(each_user_gets_three_quarters_of_the_rest_and_all_stay_within_the_limit)
+TEST(each_user_gets_nine_tenths_of_the_rest_and_small_messages_get_a_further_sixteenth)
 {
-        static const size_t shares[] = {98, 24, 6, 2, 0};
         user u = {.told = 0};
-        cel_memory_limit *limit = make(&u);
+        cel_memory_limit *limit = make_like_bridge(&u);
+
+        CHECK_INT((take_all(limit, &u, LARGE) + LARGE) / MIB, 90);
+        CHECK_INT((take_all(limit, &u, LARGE) + LARGE) / MIB, 9);
+        CHECK_INT(take_all(limit, &u, SMALL) / MIB, 9);
+        release_all(limit, &u);
+}
+
+TEST(full_users_leave_memory_for_bodies_for_the_largest_message_and_for_all_responses)
+{
+        user u = {.told = 0};
+        cel_memory_limit *limit = make_of(160 * MIB, &u);
         cel__memory_share most = {.limit = limit}, last = {.limit = limit};
 
-        for (size_t i = 0; i < sizeof(shares) / sizeof(shares[0]); i++)
-                CHECK_INT(take_all(limit, &u), shares[i]);
-        CHECK(cel__memory_share_grow(&most, 10, &u.waiter));
+        size_t own = take_all(limit, &u, MIB);
+
+        take_all(limit, &u, MIB);
+        for (; cel__memory_may_grow(limit, CEL__MEMORY_WAITING, own, 0, MIB, &u.waiter); own += MIB)
+                cel__memory_hold(limit, CEL__MEMORY_WAITING, MIB, 0);
+        CHECK_INT(limit->bytes[CEL__MEMORY_WAITING], 20 * MIB);
+        CHECK(take(limit, &u, 0, cel__memory_message_max(limit)));
+        while (take_all(limit, &u, SMALL) > 0)
+                ;
+        CHECK(cel__memory_share_grow(&most, 10 * MIB, &u.waiter));
         CHECK(cel__memory_share_grow(&last, cel_memory_limit_response_max(limit, 0), &u.waiter));
-        CHECK(!cel__memory_share_grow(&most, 11, &u.waiter));
-        CHECK_INT(cel_memory_limit_bytes(limit), 160);
-
+        CHECK(cel_memory_limit_bytes(limit) <= 160 * MIB);
         cel__memory_share_fini(&last);
-        CHECK_INT(u.told, 1);
         cel__memory_share_fini(&most);
-        CHECK_INT(u.told, 1); /* it was not refused again */
         release_all(limit, &u);
 }
 
-TEST(other_users_leave_freed_memory_to_a_user_that_holds_nothing)
-{
-        user u = {.told = 0}, starved = {.told = 0};
-        cel_memory_limit *limit = make(&u);
-
-        cel__memory_waiter_init(&starved.waiter, tell);
-        take_all(limit, &u);
-        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 70, 0, &starved.waiter));
-        /* The starved user may wait forever, so a small user continues. */
-        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 5, 1, 0, &u.waiter));
-        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 28);
-        CHECK_INT(starved.told, 1);
-        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 70, 1, 0, &u.waiter));
-        cel__memory_stop_waiting(limit, &starved.waiter);
-        CHECK_INT(u.told, 2);
-        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 70, 0, &starved.waiter));
-        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 70, 1, 0, &u.waiter));
-        release_all(limit, &u);
-}
-
-TEST(only_the_largest_scratch_is_reserved)
+TEST(large_first_messages_leave_an_eighth_for_small_first_messages)
 {
         user u = {.told = 0};
-        cel_memory_limit *limit = make(&u);
+        cel_memory_limit *limit = make_like_bridge(&u);
 
-        cel__memory_count_scratch(limit, 60, 1);
-        cel__memory_count_scratch(limit, 50, 1);
-        CHECK_INT(take_all(limit, &u), 75);
-        cel__memory_count_scratch(limit, 60, -1);
-        cel__memory_count_scratch(limit, 50, -1);
-        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 75, 1, 0, &u.waiter));
-        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 75, 1, 60, &u.waiter));
+        while (take(limit, &u, 0, MIB))
+                ;
+        CHECK_INT(cel_memory_limit_bytes(limit), 140 * MIB);
+        while (take(limit, &u, 0, SMALL))
+                ;
+        CHECK_INT(cel_memory_limit_bytes(limit), 159 * MIB);
+        release_all(limit, &u);
+}
+
+TEST(a_first_body_is_kept_only_if_a_copy_would_fit_too)
+{
+        user u = {.told = 0};
+        cel_memory_limit *limit = make_like_bridge(&u);
+
+        CHECK(take(limit, &u, 0, 109 * MIB));
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 0, 15 * MIB, &u.waiter));
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 0, 16 * MIB, &u.waiter));
+        release_all(limit, &u);
+}
+
+TEST(the_largest_message_may_count_the_body_that_it_already_holds)
+{
+        user u = {.told = 0};
+        cel_memory_limit *limit = make_like_bridge(&u);
+
+        CHECK(take(limit, &u, 0, 100 * MIB));
+        CHECK(take(limit, &u, 0, 20 * MIB));
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 20 * MIB, 50 * MIB, &u.waiter));
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, CEL__HANDLER_BYTES);
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 20 * MIB, 50 * MIB, &u.waiter));
+        release_all(limit, &u);
+}
+
+TEST(large_users_leave_freed_memory_to_a_user_that_holds_nothing)
+{
+        user u = {.told = 0}, starved = {.told = 0};
+        cel_memory_limit *limit = make_like_bridge(&u);
+
+        cel__memory_waiter_init(&starved.waiter, tell);
+        take_all(limit, &u, MIB);
+        CHECK(!take(limit, &starved, 0, 80 * MIB));
+        /* The starved user may wait forever, so a small user continues. */
+        CHECK(take(limit, &u, 5 * MIB, MIB));
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, 12 * MIB);
+        CHECK_INT(starved.told, 1);
+        CHECK(!take(limit, &u, 77 * MIB, MIB));
+        cel__memory_stop_waiting(limit, &starved.waiter);
+        CHECK_INT(u.told, 2);
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 0, 80 * MIB, &starved.waiter));
+        CHECK(take(limit, &u, 77 * MIB, MIB));
         release_all(limit, &u);
 }
 
@@ -104,12 +165,11 @@ TEST(one_message_waits_and_is_handled_however_large)
         user u = {.told = 0};
         cel_memory_limit *limit = make(&u);
 
-        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 1000, 0,
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 0, 1000,
                                    &u.waiter)); /* it is here already */
         cel__memory_hold(limit, CEL__MEMORY_WAITING, 1000, 0);
-        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 1, 0, &u.waiter));
-        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 1, 0, &u.waiter));
-        cel__memory_hold(limit, CEL__MEMORY_WAITING, 0, 1000);
+        CHECK(!cel__memory_may_grow(limit, CEL__MEMORY_WAITING, 0, 0, 1, &u.waiter));
+        CHECK(cel__memory_may_grow(limit, CEL__MEMORY_HANDLED, 0, 0, 1, &u.waiter));
         release_all(limit, &u);
 }
 
@@ -183,7 +243,7 @@ TEST(what_is_kept_for_later_is_given_up_for_messages_the_oldest_first)
         cel__memory_unkeep(limit, &spares[1].spare);
         CHECK_INT(cel_memory_limit_bytes(limit), 80);
 
-        CHECK_INT(take_all(limit, &u), 98); /* as many as without spares */
+        CHECK_INT(take_all(limit, &u, 1), 99); /* as many as without spares */
         CHECK(!spares[1].given_up && spares[2].given_up && spares[3].given_up);
         release_all(limit, &u);
 }

@@ -184,7 +184,7 @@ TEST(there_is_room_for_one_message_however_large)
 
 /* --- A limit for several ---------------------------------------------------------------------- */
 
-enum { LARGE_BYTES = 105 * 1000, LIMIT_BYTES = 1000 * 1000 };
+enum { LARGE_BYTES = 60 * 1000, LIMIT_BYTES = 1000 * 1000 };
 
 static int on_invalid(cel_ctx *ctx, const cel_message *message, int error, const char *why, void *arg)
 {
@@ -256,7 +256,7 @@ TEST(what_is_too_much_to_be_handled_waits_and_what_is_too_much_to_wait_goes_back
 TEST(a_message_that_waits_for_room_does_not_hold_up_those_that_have_it)
 {
         /* Handled; waits; has no room; has the room that the one before it needs. */
-        static const size_t bytes[] = {LARGE_BYTES, LARGE_BYTES, 550 * 1000, LARGE_BYTES};
+        static const size_t bytes[] = {LARGE_BYTES, 20 * 1000, 120 * 1000, 100 * 1000};
         char *texts[4];
         cel_memory_limit *memory;
         world w;
@@ -281,16 +281,17 @@ TEST(the_oldest_message_gets_the_memory_of_the_last_body)
         world w;
 
         world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        memory->is_measured = true; /* bodies may take the whole pool */
         cel_notification_listener_pause(w.listener);
-        for (unsigned i = 0; i < 6; i++)
+        for (unsigned i = 0; i < 5; i++)
                 deliver_long(&w, LIMIT_BYTES / 10, text_value);
         CHECK_INT(cel_memory_limit_given_back(memory), 0);
-        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES / 5,
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES / 4,
                          0); /* blocked handlers of another listener */
         cel_notification_listener_resume(w.listener);
         open_gate(&w);
-        CHECK_STR(w.settled, "aaaaaq");
-        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES / 5);
+        CHECK_STR(w.settled, "aaaaq");
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES / 4);
         world_fini_with_limit(&w, memory);
 }
 
@@ -318,7 +319,7 @@ TEST(a_listener_that_handles_nothing_has_room_that_others_do_not_get)
         cel_memory_limit *memory;
         world w;
 
-        world_init_with_limit(&w, 70 * 1000, &memory);
+        world_init_with_limit(&w, 76 * 1000, &memory);
         deliver(&w, "", false);
         deliver(&w, "", false);
         deliver(&w, "", false);

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The part of mem_max that an event's request uses. The listener starts an event only if an estimate of the request's copies of the body fits.
+ * These functions later correct that charge. None of them waits. */
+#ifndef CELADON_BRIDGE_REQUEST_MEMORY_H
+#define CELADON_BRIDGE_REQUEST_MEMORY_H
+
+#include "bridge/route/delivery_state.h"
+
+/* The measure_handler of notify/hooks.h. `route` is NULL for a shared source. */
+size_t bridge_measure_request(const bridge_route_config *route, const char *body, size_t n,
+                              size_t *ret_copy_bytes);
+
+/* A delivery from a listener of the route's own begins: move the estimate to the delivery. */
+void bridge_memory_begin(bridge_delivery *d);
+
+/* Charge one route's request for an event of a shared source. Returns false if the memory is lacking; the first route always has the memory. */
+bool bridge_memory_begin_shared(bridge_delivery *d, bool is_first, bool has_task);
+
+/* The event waits behind other events of its order key. Only one request of a key exists at a time, so this event's estimate also covers the
+ * earlier events. */
+void bridge_memory_cover_lane(bridge_delivery *d);
+
+/* The request was made, compressed or freed: charge the bytes that the request has now. */
+void bridge_memory_update(bridge_delivery *d);
+
+#endif
