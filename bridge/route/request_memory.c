@@ -32,15 +32,10 @@ static size_t count_copies(const bridge_route_config *route, const char *body, s
         return route->batch.count > 0 ? 1U + changes + to->compresses : changes || to->compresses;
 }
 
-size_t bridge_measure_request(const bridge_route_config *route, const char *body, size_t n,
+static size_t measure_request(const bridge_route_config *route, const char *body, size_t n,
                               size_t *ret_copy_bytes)
 {
         size_t in_flight = FLIGHT_BYTES + (n <= COPIED_BODY_BYTES_MAX ? n : 0);
-
-        if (!route) { /* for the first route that matches */
-                *ret_copy_bytes = in_flight + 2 * n;
-                return 0;
-        }
         unsigned window = route->flow.prefetch ? route->flow.prefetch
                                                : route->concurrency + route->flow.lane_depth;
 
@@ -48,6 +43,17 @@ size_t bridge_measure_request(const bridge_route_config *route, const char *body
         if (route->flow.order != BRIDGE_ORDER_NONE && window > route->concurrency) /* most events wait */
                 return in_flight * route->concurrency / window;
         return in_flight;
+}
+
+/* The routes of a shared source are not matched yet, so expect as many copies as for the previous event. */
+size_t bridge_memory_measure(const bridge_source *source, const char *body, size_t n, size_t *ret_estimate)
+{
+        if (source->route)
+                return measure_request(source->config, body, n, ret_estimate);
+        size_t expected = MIN(source->copies_n * n, source->fleet->generation->config->memory_bytes_max / 8);
+
+        *ret_estimate = FLIGHT_BYTES + MAX(expected, 2 * n);
+        return 0;
 }
 
 void bridge_memory_begin(bridge_delivery *d)
@@ -58,10 +64,12 @@ void bridge_memory_begin(bridge_delivery *d)
 bool bridge_memory_begin_shared(bridge_delivery *d, bool is_first, bool has_task)
 {
         const cel_notification *n = d->notification;
-        size_t copy_bytes,
-                bytes = bridge_measure_request(d->route->config, n->body ? n->body : n->text,
-                                               n->body ? n->body_bytes : n->text_bytes, &copy_bytes);
+        bridge_source *source = d->shared->source;
+        size_t body_bytes = n->body ? n->body_bytes : n->text_bytes, copy_bytes;
+        size_t bytes =
+                measure_request(d->route->config, n->body ? n->body : n->text, body_bytes, &copy_bytes);
 
+        source->copies_n = (is_first ? 0 : source->copies_n) + copy_bytes / MAX(body_bytes, 1);
         bytes += copy_bytes + (has_task ? CEL__TASK_BYTES : 0);
         if (!is_first && !cel__notification_may_grow(n, bytes))
                 return false;

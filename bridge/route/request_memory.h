@@ -7,9 +7,8 @@
 
 #include "bridge/route/delivery_state.h"
 
-/* The measure_handler of notify/hooks.h. `route` is NULL for a shared source. */
-size_t bridge_measure_request(const bridge_route_config *route, const char *body, size_t n,
-                              size_t *ret_copy_bytes);
+/* The measure_handler of notify/hooks.h. */
+size_t bridge_memory_measure(const bridge_source *source, const char *body, size_t n, size_t *ret_estimate);
 
 /* A delivery from a listener of the route's own begins: move the estimate to the delivery. */
 void bridge_memory_begin(bridge_delivery *d);
