@@ -10,6 +10,7 @@
 #include "bridge/route/journal.h"
 #include "bridge/route/source.h"
 #include "fixture.h"
+#include "notify/listener.h"
 #include "stub_api.h"
 #include "test.h"
 
@@ -31,6 +32,7 @@ typedef struct world {
         char config[2048];
         bridge_journal journal;
         bridge_fleet fleet;
+        job *job; /* has the charge of each event; NULL: events are not charged */
 } world;
 
 /* --- The API ---------------------------------------------------------------------------------- */
@@ -131,8 +133,12 @@ static int share(cel_ctx *ctx, void *arg)
                 CHECK_INT(cel_headers_set_str(headers, BRIDGE_PARKED_FOR, e->only), 0);
         }
         const cel_message raw = {.body = "{}", .body_bytes = 2, .headers = headers};
-        const cel_notification n = {
-                .message_id = "id", .event_type = e->type, .text = "{}", .text_bytes = 2, .raw = &raw};
+        const cel_notification n = {.message_id = "id",
+                                    .event_type = e->type,
+                                    .text = "{}",
+                                    .text_bytes = 2,
+                                    .raw = &raw,
+                                    .job = e->w->job};
         return bridge_fan_out(ctx, &n, &e->w->fleet.shared.all[0].source->inlets[0]);
 }
 
@@ -379,5 +385,69 @@ TEST(a_slow_route_has_half_of_the_hands_at_most)
         CHECK_INT(other->parked, 0);
         CHECK_INT(slow->from_shared, BRIDGE_FAN_OUT_HANDS / 2);
         hold(&w, slow, 0);
+        world_fini(&w);
+}
+
+/* --- Memory ----------------------------------------------------------------------------------- */
+
+enum { LIMIT_BYTES = 1000 * 1000, ESTIMATE_BYTES = 100 * 1000 };
+
+static bool is_never_stale(const cel__delivery *delivery)
+{
+        (void)delivery;
+        return false;
+}
+
+static void ignore_free_memory(cel__memory_waiter *waiter)
+{
+        (void)waiter;
+}
+
+/* Share an event while other sources hold `others_bytes`. Returns the event's charge after all routes have finished. */
+static size_t share_charged(world *w, size_t others_bytes)
+{
+        cel_notification_listener listener = {.driver = &(cel__driver){.is_stale = is_never_stale}};
+        cel__intake *intake = &listener.intake;
+        job j = {.listener = &listener, .arrival.intake = intake, .estimate = ESTIMATE_BYTES};
+
+        CHECK_INT(cel_memory_limit_new(LIMIT_BYTES, &intake->memory), 0);
+        cel__memory_waiter_init(&intake->for_memory, ignore_free_memory);
+        cel__memory_hold(intake->memory, CEL__MEMORY_HANDLED, others_bytes, 0);
+        cel__arrival_hold(&j.arrival, CEL__MEMORY_HANDLED, j.estimate);
+        w->job = &j;
+        CHECK_INT(result_of(w, "some", NULL), CEL_HANDLED);
+        w->job = NULL;
+        size_t bytes = j.arrival.bytes;
+
+        cel__memory_hold(intake->memory, CEL__MEMORY_HANDLED, 0, others_bytes + bytes);
+        cel_memory_limit_free(intake->memory);
+        return bytes;
+}
+
+TEST(neither_the_estimate_nor_the_copy_of_a_finished_route_stays_charged)
+{
+        world w;
+
+        world_init(&w, SOME ALL);
+        size_t without_copy = share_charged(&w, 0);
+
+        CHECK(without_copy < ESTIMATE_BYTES);
+        world_fini(&w);
+        world_init(&w,
+                   SOME "- {name: all, " FROM "to: {url: 'http://127.0.0.1:%1$u/all', compression: gzip}}\n");
+        CHECK_INT(share_charged(&w, 0), without_copy);
+        CHECK_INT(asked(&w, "all"), 1);
+        world_fini(&w);
+}
+
+TEST(the_estimate_goes_to_the_first_route_that_is_not_paused)
+{
+        world w;
+
+        world_init(&w, SOME ALL);
+        bridge_route_pause(NULL, find(&w, "some"), true);
+        share_charged(&w, LIMIT_BYTES - ESTIMATE_BYTES);
+        CHECK_INT(find(&w, "all")->meter.delayed[BRIDGE_DELAY_SLOW], 0);
+        CHECK_INT(asked(&w, "all"), 1);
         world_fini(&w);
 }

@@ -401,6 +401,38 @@ TEST(a_signature_is_made_anew_for_each_attempt_with_the_same_id)
         world_fini(&w);
 }
 
+TEST(a_retry_sends_the_same_compressed_body)
+{
+        char first[sizeof(text)];
+        world w;
+
+        world_init(&w, "compression: gzip");
+        CHECK_INT(make(&w), 0);
+        size_t n = w.http.body_bytes;
+
+        CHECK(n < strlen(text));
+        memcpy(first, w.http.body, n);
+        CHECK_INT(bridge_request_complete(w.request, &(bridge_attempt){.n = 2}, &w.http), 0);
+        CHECK_INT(w.http.body_bytes, n);
+        CHECK_BYTES(w.http.body, first, n);
+        world_fini(&w);
+}
+
+TEST(a_compressed_copy_is_counted_before_it_is_made)
+{
+        world w;
+
+        world_init(&w, "compression: gzip");
+        CHECK_INT(bridge_request_new(w.config->routes[0],
+                                     &(bridge_event){.notification = &w.event, .key = "k"}, w.why,
+                                     &w.request),
+                  0);
+        CHECK_INT(bridge_request_copy_bytes(w.request), strlen(text));
+        CHECK_INT(bridge_request_complete(w.request, &(bridge_attempt){.n = 1}, &w.http), 0);
+        CHECK_INT(bridge_request_copy_bytes(w.request), w.http.body_bytes);
+        world_fini(&w);
+}
+
 TEST(the_most_headers_there_can_be_are_all_sent)
 {
         char to[2048] = "cloudevents: {mode: binary, subject: s}, signature: {secrets: "

@@ -2,6 +2,7 @@
  *
  * How much memory a listener has for messages. */
 #include "base/memory_limit.h"
+#include "notify/hooks.h"
 #include "notify/test_listener.h"
 #include "test.h"
 #include "wire/compress.h"
@@ -334,6 +335,56 @@ TEST(a_listener_that_handles_nothing_has_room_that_others_do_not_get)
         CHECK_STR(w.settled, "aaaaa");
         CHECK_RESULT(fixture_spawn(&w.f, "closer", close_listener, &w), 0);
         w.listener = first;
+        world_fini_with_limit(&w, memory);
+}
+
+static void take_whole_share(const cel_notification *n)
+{
+        cel__notification_recharge(n, 0, LIMIT_BYTES * 3 / 5);
+}
+
+TEST(only_bodies_of_up_to_4_kib_are_kept_when_handlers_hold_the_whole_share)
+{
+        cel_memory_limit *memory;
+        world w;
+
+        for (unsigned is_larger = 0; is_larger < 2; is_larger++) {
+                world_init_with_limit(&w, LIMIT_BYTES, &memory);
+                memory->is_measured = true;
+                w.look = take_whole_share;
+                deliver(&w, "", false);
+                w.look = NULL;
+                deliver_long(&w, is_larger ? 5000 : 4000, text_value);
+                CHECK_INT(w.handled, 1);
+                CHECK_INT(cel_memory_limit_given_back(memory), is_larger);
+                open_gate(&w);
+                world_fini_with_limit(&w, memory);
+        }
+}
+
+static bool may_grow;
+
+static void ask_for_a_tenth(const cel_notification *n)
+{
+        may_grow = cel__notification_may_grow(n, LIMIT_BYTES / 10);
+}
+
+TEST(only_the_sole_handler_of_a_listener_may_grow_into_the_reserve)
+{
+        cel_memory_limit *memory;
+        world w;
+
+        world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        memory->is_measured = true;
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES * 3 / 5, 0);
+        w.look = ask_for_a_tenth;
+        deliver(&w, "", false);
+        CHECK(may_grow);
+        deliver(&w, "", false);
+        CHECK_INT(w.handled, 2);
+        CHECK(!may_grow);
+        open_gate(&w);
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES * 3 / 5);
         world_fini_with_limit(&w, memory);
 }
 

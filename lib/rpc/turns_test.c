@@ -265,6 +265,30 @@ TEST(what_others_hold_leaves_no_room_until_they_let_go_of_it)
         cel_memory_limit_free(limit);
 }
 
+TEST(a_server_reports_a_lack_of_memory_unless_it_is_paused)
+{
+        enum { LIMIT_BYTES = 100 * 1000 };
+        cel_memory_limit *limit = NULL;
+        world w;
+
+        CHECK_INT(cel_memory_limit_new(LIMIT_BYTES, &limit), 0);
+        world_init(&w);
+        w.options.memory = limit;
+        world_start(&w);
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, LIMIT_BYTES, 0);
+        CHECK(!cel_rpc_server_get_stats(w.server).lacks_memory);
+        world_ask(&w, "few", "");
+        CHECK(cel_rpc_server_get_stats(w.server).lacks_memory);
+        cel_rpc_server_pause(w.server);
+        CHECK(!cel_rpc_server_get_stats(w.server).lacks_memory);
+        resume(&w);
+        cel__memory_hold(limit, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES);
+        fixture_settle(&w.f);
+        CHECK(!cel_rpc_server_get_stats(w.server).lacks_memory);
+        world_fini(&w);
+        cel_memory_limit_free(limit);
+}
+
 TEST(a_call_that_needs_too_much_memory_is_rejected_and_its_caller_told)
 {
         cel_memory_limit *limit = NULL;
