@@ -398,11 +398,6 @@ static bool is_never_stale(const cel__delivery *delivery)
         return false;
 }
 
-static void ignore_free_memory(cel__memory_waiter *waiter)
-{
-        (void)waiter;
-}
-
 /* Share an event while other sources hold `others_bytes`. Returns the event's charge after all routes have finished. */
 static size_t share_charged(world *w, size_t others_bytes)
 {
@@ -411,7 +406,6 @@ static size_t share_charged(world *w, size_t others_bytes)
         job j = {.listener = &listener, .arrival.intake = intake, .estimate = ESTIMATE_BYTES};
 
         CHECK_INT(cel_memory_limit_new(LIMIT_BYTES, &intake->memory), 0);
-        cel__memory_waiter_init(&intake->for_memory, ignore_free_memory);
         cel__memory_hold(intake->memory, CEL__MEMORY_HANDLED, others_bytes, 0);
         cel__arrival_hold(&j.arrival, CEL__MEMORY_HANDLED, j.estimate);
         w->job = &j;

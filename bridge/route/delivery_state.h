@@ -91,9 +91,10 @@ typedef struct bridge_delivery {
         bridge_flight flight;
         bridge_attempts attempts; /* the part that lower layers get: Idempotency-Key, history and caller */
         size_t copy_bytes;        /* the charge for copies of the body: see request_memory.h */
-        bool is_attempting;       /* the retry loop runs, so `wait` and `flight` are valid */
-        bool is_publishing;       /* a copy of the event waits for its publisher confirm */
-        bridge_proof proof;       /* why the event may be acknowledged: see settle.h */
+        size_t covered_bytes; /* the part of those copies that later events of the order key are charged */
+        bool is_attempting;   /* the retry loop runs, so `wait` and `flight` are valid */
+        bool is_publishing;   /* a copy of the event waits for its publisher confirm */
+        bridge_proof proof;   /* why the event may be acknowledged: see settle.h */
 
         struct bridge_delivery *older, *newer; /* the route's other deliveries: see bridge_meter */
 } bridge_delivery;

@@ -94,6 +94,7 @@ void bridge_memory_cover_lane(bridge_delivery *d)
                 size_t covered = MIN(left, earlier->copy_bytes);
 
                 set_charge(earlier, earlier->copy_bytes - covered);
+                earlier->covered_bytes += covered;
                 left -= covered;
         }
 }
@@ -101,6 +102,8 @@ void bridge_memory_cover_lane(bridge_delivery *d)
 /* A batch makes its copies later, so its events keep their estimates. */
 void bridge_memory_update(bridge_delivery *d)
 {
+        size_t bytes = d->request ? bridge_request_copy_bytes(d->request) : 0;
+
         if (!d->request || !d->route->batcher)
-                set_charge(d, d->request ? bridge_request_copy_bytes(d->request) : 0);
+                set_charge(d, bytes - MIN(bytes, d->covered_bytes));
 }

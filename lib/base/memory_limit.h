@@ -73,7 +73,7 @@ size_t cel__memory_for_message(size_t n);
 size_t cel__memory_message_max(const cel_memory_limit *limit);
 
 /* May a user that holds `own` bytes raise a message's charge from `charged` to `bytes`? If not, `waiter` is told when memory is freed, and must
- * then call cel__memory_stop_waiting(). */
+ * then call cel__memory_stop_waiting(). `waiter` may be NULL. */
 bool cel__memory_may_grow(cel_memory_limit *limit, cel__memory_use use, size_t own, size_t charged,
                           size_t bytes, cel__memory_waiter *waiter);
 

@@ -139,6 +139,16 @@ def test_large_events_behind_small_events_of_many_keys_keep_the_memory_for_their
     assert bridge.rss_bytes(at_most=True) - idle <= 32 * MIB, 'the reserve is in use'
 
 
+def test_a_retry_is_not_charged_again_for_a_copy_that_a_later_event_covers(bus, held_api, start):
+    held_api.failures = [504] * 1000
+    bridge = start(48, orders=BLOCKING | {'to': SET, 'backoff': {'base': '20ms', 'cap': '20ms'}})
+    publish(bus, 'orders', [event('fail', MIB, is_dense=False)] * 2)
+    poll(lambda: sum(Admin(bridge).route('orders')[key] for key in ('held', 'inflight')) == 2, 'both events')
+    left = len(held_api.failures)
+    poll(lambda: len(held_api.failures) <= left - 2, 'a retry')
+    assert round(value(Admin(bridge).metrics(), 'memory_bytes') / MIB) == 3
+
+
 @pytest.mark.parametrize('to, is_dense', [(GZIP, True), (JQ, False), (ALL_STEPS, False)], ids=['gzip', 'jq', 'all'])
 def test_a_request_is_charged_the_size_of_its_copy(bus, held_api, start, to, is_dense):
     bridge = start(48, orders={'concurrency': 500, 'to': to})
