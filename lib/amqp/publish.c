@@ -221,12 +221,16 @@ static int tell_alarm(cel_ctx *ctx, cel__amqp *amqp, bool sent)
 
 /* --- Publishing ------------------------------------------------------------------------------- */
 
-static bool may_publish_locked(cel__amqp_channel *channel)
+/* The buffer doubles when it grows, so several large messages in it would take several times their size. While a large message waits for the
+ * buffer to drain, small messages wait too, or the buffer might never drain. */
+static bool may_publish_locked(cel__amqp_channel *channel, size_t body_bytes)
 {
+        enum { SMALL_BODY_BYTES = 16 * 1024, BEFORE_LARGE_BYTES = 256 * 1024 };
         cel__amqp *amqp = channel->amqp;
 
+        amqp->large_waits |= body_bytes > SMALL_BODY_BYTES && cel__buf_used(&amqp->out) >= BEFORE_LARGE_BYTES;
         return amqp->state == CONN_OPEN && channel->open && !channel->held &&
-               cel__buf_used(&amqp->out) < OUT_BYTES_SOFT &&
+               cel__buf_used(&amqp->out) < (amqp->large_waits ? BEFORE_LARGE_BYTES : OUT_BYTES_SOFT) &&
                (channel->alone_until.ns == 0 || cel__list_empty(&channel->unconfirmed) ||
                 conn_now(amqp).ns >= channel->alone_until.ns);
 }
@@ -241,7 +245,7 @@ static int await_change_locked(cel_ctx *ctx, cel__amqp *amqp)
 
 /* Wait until publishing is possible. Tasks of the connection's loop publish in the order of their calls. Other threads do not take turns,
  * because their calls have no order, and each turn would cost a context switch. As await_change_locked(). */
-static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, bool call)
+static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, size_t body_bytes, bool call)
 {
         cel__amqp *amqp = channel->amqp;
         cel__list turn;
@@ -251,7 +255,8 @@ static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, bool call
         cel__list_init(&turn);
         if (takes_turns)
                 cel__list_append(&channel->turns, &turn);
-        while (r >= 0 && ((takes_turns && channel->turns.next != &turn) || !may_publish_locked(channel))) {
+        while (r >= 0 &&
+               ((takes_turns && channel->turns.next != &turn) || !may_publish_locked(channel, body_bytes))) {
                 if (amqp->state == CONN_GONE || amqp->state == CONN_CLOSING) {
                         r = CEL_ECLOSED;
                 } else if (call && amqp->stuck) {
@@ -265,7 +270,7 @@ static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, bool call
         }
         bool was_first = channel->turns.next == &turn;
         cel__list_remove(&turn);
-        if (was_first && !cel__list_empty(&channel->turns) && may_publish_locked(channel))
+        if (was_first && !cel__list_empty(&channel->turns) && may_publish_locked(channel, 0))
                 conn_wake_publishers_locked(amqp);
         return r;
 }
@@ -412,7 +417,7 @@ static int publish_once(cel_ctx *ctx, cel__amqp_channel *channel, const cel_mess
 
         *why = '\0'; /* to clear all of it showed in the profile */
         pthread_mutex_lock(&amqp->mutex);
-        int r = await_turn_locked(ctx, channel, c.call);
+        int r = await_turn_locked(ctx, channel, message->body_bytes, c.call);
         if (r >= 0) {
                 cel__wait_begin(&wait, ctx, "confirm");
                 r = send_message_locked(channel, &c);

@@ -603,3 +603,36 @@ TEST(a_new_publisher_does_not_overtake_waiting_publishers)
         }
         world_fini(&w);
 }
+
+TEST(a_large_message_waits_for_the_buffer_to_drain_and_later_small_messages_wait_too)
+{
+        static const char body[300 * 1024];
+        world w;
+
+        world_init(&w);
+        letter small = letter_to(&w, "e"), large = small;
+
+        large.message.body = body;
+        large.message.body_bytes = sizeof(body);
+        fixture_actor *publishers[] = {fixture_act(&w.connection.f, FIXTURE_TASK, "large", publish, &large),
+                                       fixture_act(&w.connection.f, FIXTURE_TASK, "small", publish, &small),
+                                       fixture_act(&w.connection.f, FIXTURE_TASK, "waits", publish, &large)};
+        CHECK_INT(w.channel.tag_next, 3);
+        fixture_cancel(publishers[2]); /* so that the next message does not wait for its turn */
+        fixture_settle(&w.connection.f);
+        CHECK_DONE(publishers[2], CEL_ECANCELED);
+        publishers[2] = fixture_act(&w.connection.f, FIXTURE_TASK, "later", publish, &small);
+        CHECK_INT(w.channel.tag_next, 3);
+
+        pthread_mutex_lock(&w.connection.amqp.mutex);
+        cel__buf_clear(&w.connection.amqp.out, 0);
+        CHECK_INT(conn_flush_locked(&w.connection.amqp), 0);
+        pthread_mutex_unlock(&w.connection.amqp.mutex);
+        CHECK(!w.connection.amqp.large_waits);
+        fixture_settle(&w.connection.f);
+        for (unsigned i = 0; i < 3; i++) {
+                confirm_tag(&w, i + 1);
+                CHECK_DONE(publishers[i], 0);
+        }
+        world_fini(&w);
+}
