@@ -20,7 +20,7 @@ def test_a_reloaded_ordered_route_sends_no_event_before_it_knows_whether_its_que
 
         bus.bind_queue('other', 'shop', ['other'])
         bridge = start_bridge(config(1)).ready()
-        question = proxy.at('client', 'basic.consume', hold, containing=b'x-stream-offset')
+        question = proxy.at('client', 'queue.declare', hold, containing=b'none')  # the x-queue-type of that probe
         bridge.reload(config(2), expect=None)
         question.happened.wait_for(1)
         bus.publish(notification(0))
