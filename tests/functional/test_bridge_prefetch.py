@@ -120,7 +120,7 @@ def test_a_backlog_beyond_mem_max_reaches_a_healthy_api_in_order(bus, ledger, st
 
 @pytest.mark.long
 @pytest.mark.brokers
-@pytest.mark.parametrize('count, mib', [(200, 16), (5000, 256)])
+@pytest.mark.parametrize('count, mib', [(200, 8), (5000, 256)])
 def test_a_blocked_key_that_fills_mem_max_stalls_visibly_and_keeps_the_order(bus, ledger, start_bridge, count, mib):
     declare(bus, QUORUM)
     ledger.failing = {0}
@@ -144,7 +144,7 @@ def test_dropped_bodies_are_fetched_while_a_key_stays_blocked(bus, ledger, start
     declare(bus, QUORUM)
     ledger.failing = {0, 3}
     ledger.publish(bus, ['blocked'] * 3 + ['free'] * 120, 'x' * 64 * KIB)
-    bridge = start_bridge(config(bus.url(), ledger, '16MiB', prefetch=100), services=False).ready()
+    bridge = start_bridge(config(bus.url(), ledger, '8MiB', prefetch=100), services=False).ready()
     bridge.wait_log('MEMORY-FULL')
     ledger.failing = {0}
     ledger.wait_for(120)
