@@ -16,6 +16,7 @@ enum {
         SECOND_FAULT_MS_MAX = 15 * 1000,
         LOOK_MS = 1000,
         TRICKLE_MS = 5000, /* between two good events that are added */
+        DRIFT_MS = 137,    /* so that those events do not all overlap a poison message's retries */
         CABLES_MAX = 1024, /* that are made at one instant */
 };
 
@@ -120,6 +121,7 @@ static void await_all_events(cel_ctx *ctx)
                 if (sim.events[n].is_poison && world_now_ms() - added_ms >= TRICKLE_MS) {
                         added_ms = world_now_ms();
                         add_good_event(&sim.events[n]);
+                        cel_sleep_ms(ctx, DRIFT_MS);
                 }
                 cel_sleep_ms(ctx, LOOK_MS);
                 bridges_check_ends();
