@@ -132,10 +132,10 @@ def test_large_events_behind_small_events_of_many_keys_keep_the_memory_for_their
     idle = bridge.rss_bytes()
     for key in range(30):
         publish(bus, 'orders', [event('held', KIB), event('last', MIB, is_dense=False), event('free', KIB)], key=str(key))
-    poll(lambda: is_waiting(bridge, 'orders'), 'a full route')
+    poll(lambda: is_waiting(bridge, 'orders') and len(held_api.held) >= 10, 'a full route')
     keys = len(held_api.held)
     held_api.release.set()
-    poll(lambda: sum(size > MIB for size in held_api.held) >= keys - 1 > 5, 'the large requests')
+    poll(lambda: sum(size > MIB for size in held_api.held) >= keys - 1, 'the large requests')
     assert bridge.rss_bytes(at_most=True) - idle <= 32 * MIB, 'the reserve is in use'
 
 
