@@ -86,6 +86,10 @@ TEST(a_notification_in_any_queue_has_its_fields)
         }
         check_field(enclosed, NULL, "json:/oslo.version", "2.0");
         check_field(enclosed, "own", "json:/payload/n", "5");
+        char spaced[sizeof(enclosed) + 1];
+
+        snprintf(spaced, sizeof(spaced), "{\n%s", enclosed + 1);
+        check_field(spaced, "own", "json:/payload/n", "5");
         check_field(enclosed, NULL, "body", enclosed);
         check_field("{\"event_type\": 5}", NULL, "event_type", "");
         check_field("event_type", NULL, "event_type", "");

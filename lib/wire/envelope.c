@@ -5,6 +5,7 @@
  * pass. Anything that looks different, wrong or not, goes through the reader; both ways yield the same. */
 #include "wire/envelope.h"
 #include "base/plain.h"
+#include "base/scan.h"
 #include "wire/bytes.h"
 #include "wire/explain.h"
 #include "wire/version.h"
@@ -213,4 +214,12 @@ int cel__envelope_wrap(const char *inner, size_t n, cel__buf *out)
         cel__put_bytes(to, suffix, SUFFIX_BYTES);
         cel__buf_commit(out, total);
         return 0;
+}
+
+bool cel__envelope_is_likely(const char *body, size_t n)
+{
+        enum { HEAD_BYTES = 64 };
+        static const char sign[] = "\"oslo."; /* both members of an envelope begin so */
+
+        return body && cel__find_word(body, n < HEAD_BYTES ? n : HEAD_BYTES, sign, sizeof(sign) - 1);
 }

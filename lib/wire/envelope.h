@@ -44,4 +44,7 @@ int cel__envelope_keep_text(cel__envelope *envelope);
  *         appended then. */
 int cel__envelope_wrap(const char *inner, size_t n, cel__buf *out);
 
+/* Does the body begin like an envelope? Reads only the first bytes. `body` may be NULL. */
+bool cel__envelope_is_likely(const char *body, size_t n);
+
 #endif
