@@ -22,7 +22,7 @@ class Service:
     """HAProxy and its bridges."""
 
     def __init__(self, bus, start_bridge, check_interval='500ms'):
-        text = re.search(r'^```text haproxy.cfg.*?\n(.*?)^```$', PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[1]
+        text = re.search(r'^<!-- skip: haproxy.cfg.*?```text\n(.*?)^```$', PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[1]
         listener = socket.create_server(('127.0.0.1', 0))  # accepts connections before HAProxy has started
         self.port = listener.getsockname()[1]
         self.configs, self.bridges, self.log = {}, {}, Feed('log of HAProxy')

@@ -17,7 +17,7 @@ def test_the_quick_start_delivers_dead_letters_and_replays(bus, tmp_path):
     ports = {port: str(process.free_port()) for port in ('8080', '8090', '9180')}
     page = re.sub('|'.join(ports), lambda found: ports[found[0]], PAGE.read_text(encoding='utf-8'))
     page = page.replace('rabbit://guest:guest@127.0.0.1:5672/', bus.url())
-    for language, name in (('yaml', 'bridge.yaml'), ('python api.py', 'api.py')):
+    for language, name in (('yaml', 'bridge.yaml'), ('python', 'api.py')):
         (tmp_path / name).write_text(re.search(rf'^```{language}\n(.*?)^```$', page, re.MULTILINE | re.DOTALL)[1], encoding='utf-8')
     shell = {'cwd': tmp_path, 'env': {**os.environ, 'PATH': f'{os.path.dirname(program())}:/usr/bin:{os.environ["PATH"]}'}}
 

@@ -34,7 +34,7 @@ def test_the_first_commands_bring_an_order_to_the_api(bus, start_bridge, tmp_pat
     (tmp_path / 'bridge.yaml').write_text(config)
     listen = re.search(r'http: {listen: "(.*?)"}', config)[1]
     assert start == 'celadon bridge bridge.yaml'
-    api, = re.findall(rf'^```python {start_api}\n(.*?)^```$', README, re.MULTILINE | re.DOTALL)
+    api, = re.findall(rf'^<!-- file: {start_api} -->\n```python\n(.*?)^```$', README, re.MULTILINE | re.DOTALL)
     (tmp_path / start_api).write_text(api.replace('8080', str(port)))
     with contextlib.closing(PythonService(tmp_path / start_api, PYTHONUNBUFFERED=1)) as api:
         bridge = start_bridge(config).ready()

@@ -353,7 +353,7 @@ def start_nginx():
         folder, port = process.make_folder(), process.free_port()
         authority = Certificates(folder)
         certificate, key = authority.server('hooks.example.com')
-        inbox = re.search(r'^```text [^\n]*nginx[^\n]*\n(.*?)^```$', (ROOT / INBOX).read_text(), re.MULTILINE | re.DOTALL)[1]
+        inbox = re.search(r'^```nginx\n(.*?)^```$', (ROOT / INBOX).read_text(), re.MULTILINE | re.DOTALL)[1]
         for known, here in {'443': f'127.0.0.1:{port}', '8090': str(ports[0]), '8091': str(ports[1]), '/etc/ssl/hooks.crt': certificate,
                             '/etc/ssl/private/hooks.key': key}.items():
             assert known in inbox

@@ -5,11 +5,11 @@
              or the program's own config.yaml does
     sh       runs as it is, from the top of the tree; of `make X` only that there is an X; `rabbitmqctl` has a broker of its own
     console  `$ command`, and what it prints, where … stands for anything; bridge.yaml, event.json and the page's programs are at hand
-    python X.py   is a program in Python, which a console of the same page runs, or a text that a test types
+    python   is a program that a console of the same page runs; the line above names it: <!-- file: api.py -->
     c        compiles
-    text     is not tried, for the reason that stands behind the word: ```text RabbitMQ's answer
     none     is a drawing, or lines that begin with `celadon`, whose verbs and flags are there
 
+A block of any language is not tried if the line above gives a reason: <!-- skip: it needs a cluster -->
 A block that is only indented says no language, and is refused. So is prose behind a command without `#`, because the line could not be pasted.
 tools/check-docs sees to docs/c-library/tutorial.md and docs/c-library/runtime.md."""
 import contextlib
@@ -30,7 +30,7 @@ from parts import Certificates, RabbitMQ
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build')).resolve()
 PROGRAM = BUILD / 'celadon'
-BLOCK = re.compile(r'^( *)```([^\n`]*)\n(.*?)^ *```$', re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r'^(?: *<!-- ([^\n]*) -->\n)? *```([^\n`]*)\n(.*?)^ *```$', re.MULTILINE | re.DOTALL)
 INDENTED = re.compile(r'^(?![ *+-]|\d+[.] ).*\n\n( {4,}\S.*\n)', re.MULTILINE)
 DRAWING = re.compile('[─│┌└►]')
 PROSE_BEHIND_COMMAND = re.compile(r'^(?:\$ )?[a-z./][\w./-]*(?: [^\s#]\S*)*  +[^\s#\\].*', re.MULTILINE)
@@ -61,11 +61,11 @@ def blocks():
         name = str(path.relative_to(ROOT))
         text = path.read_text()
         for match in BLOCK.finditer(text) if name not in ('docs/c-library/tutorial.md', 'docs/c-library/runtime.md') else ():
-            where = f'{name}:{text.count(chr(10), 0, match.start()) + 1}'
-            yield pytest.param(name, match[2], textwrap.dedent(match[3]), id=where)
+            where = f'{name}:{text.count(chr(10), 0, match.start(2)) + 1}'
+            yield pytest.param(name, match[2], match[1] or '', textwrap.dedent(match[3]), id=where)
         fenced = BLOCK.sub(lambda match: '|' + '\n' * match[0].count('\n'), text)
         for match in INDENTED.finditer(fenced):
-            yield pytest.param(name, 'indented', match[1], id=f'{name}:{fenced.count(chr(10), 0, match.start(1)) + 1}')
+            yield pytest.param(name, 'indented', '', match[1], id=f'{name}:{fenced.count(chr(10), 0, match.start(1)) + 1}')
 
 
 def run(*command, folder, **env):
@@ -137,10 +137,6 @@ def check_yaml(text, folder, _):
 
 # --- commands -------------------------------------------------------------------------------------
 
-def check_text(_, __, ___):
-    return 'say behind `text` why nobody tries this, or name its language'
-
-
 @functools.cache
 def broker():
     """The one that all blocks share. It ends with this process."""
@@ -173,9 +169,9 @@ def shell_lines(command, shown):
 def check_console(text, folder, page):
     (folder / 'bridge.yaml').write_text(BRIDGE)
     (folder / 'event.json').write_text(json.dumps(EVENT))
-    for _, language, program in BLOCK.findall((ROOT / page).read_text()) if 'python3 ' in text else ():
-        if language.startswith('python '):
-            (folder / language.split()[1]).write_text(program.replace('/tmp/', f'{folder}/'))
+    for note, _, program in BLOCK.findall((ROOT / page).read_text()) if 'python3 ' in text else ():
+        if note.startswith('file: '):
+            (folder / note.split()[1]).write_text(program.replace('/tmp/', f'{folder}/'))
     commands = re.findall(r'^\$ (.*)\n((?:(?!\$ ).*\n)*)', text, re.MULTILINE)
     _, said = run('bash', '-c', ''.join(shell_lines(*command) for command in commands), folder=folder, PYTHONPATH=str(BUILD / 'python'),
                   PYTHONUNBUFFERED='1', PATH=f'{BUILD}:/usr/bin:{os.environ["PATH"]}')
@@ -186,7 +182,7 @@ def check_console(text, folder, page):
 
 
 def check_python(name, page):
-    consoles = [text for _, language, text in BLOCK.findall((ROOT / page).read_text()) if language.startswith(('console', 'text'))]
+    consoles = [text for _, language, text in BLOCK.findall((ROOT / page).read_text()) if language == 'console']
     return '' if f'$ python3 {name}' in ''.join(consoles) else f'nobody runs {name}: show that in a console'
 
 
@@ -204,7 +200,7 @@ def check_none(text, _, __):
     known = verbs()
     lines = [line for line in text.splitlines() if line.startswith('celadon ')]
     if not lines and not DRAWING.search(text):
-        return 'nothing can be tried here: name the language behind the ```, or `text` if nothing in it can be tried'
+        return 'nothing can be tried here: name the language behind the ```'
     for line in lines:
         verb = ()
         for word in re.match(r'celadon((?: [a-z][a-z-]*(?= |$))*)', line)[1].split():
@@ -236,32 +232,34 @@ def check_c(text, folder, page):
     return f'it does not compile; what it takes for granted stands in HEADS of {Path(__file__).name}:\n{min(said, key=len)}'
 
 
-CHECKS = {'yaml': check_yaml, 'sh': check_sh, 'console': check_console, 'c': check_c, 'text': check_text, '': check_none}
+CHECKS = {'yaml': check_yaml, 'sh': check_sh, 'console': check_console, 'c': check_c, '': check_none}
 
 
 def check_pastable(language, text):
     """In a block with prompts, the lines without a prompt are output."""
-    if language.partition(' ')[0] not in ('', 'text', 'sh', 'console') or DRAWING.search(text):
+    if language not in ('', 'text', 'sh', 'console') or DRAWING.search(text):
         return ''
     found = PROSE_BEHIND_COMMAND.search('\n'.join(re.findall(r'^\$ .*', text, re.MULTILINE)) or text)
     return f'`{found[0]}` cannot be pasted: put `#` before the explanation' if found else ''
 
 
-def complaint_about(page, language, text, folder):
+def complaint_about(page, language, note, text, folder):
+    if ' ' in language:
+        return 'a label is only the name of a language: move the rest into a comment above the block'
     if complaint := check_pastable(language, text):
         return complaint
-    if re.match('text +[^ ]', language):
+    if re.match(r'skip: \S', note):
         return ''
-    if re.match(r'python \w+\.py$', language):
-        return check_python(language.split()[1], page)
+    if language == 'python' and note.startswith('file: '):
+        return check_python(note.split()[1], page)
     if language not in CHECKS:
-        return f'nobody tries blocks of `{language}`: {Path(__file__).relative_to(ROOT)} says which languages there are'
+        return f'nobody tries blocks of `{language}`: write <!-- skip: REASON --> on the line above'
     return CHECKS[language](text, folder, page)
 
 
-@pytest.mark.parametrize('page, language, text', blocks())
-def test_what_the_documentation_shows_works(page, language, text, tmp_path):
-    complaint = complaint_about(page, language, text, tmp_path)
+@pytest.mark.parametrize('page, language, note, text', blocks())
+def test_what_the_documentation_shows_works(page, language, note, text, tmp_path):
+    complaint = complaint_about(page, language, note, text, tmp_path)
     if complaint:
         pytest.fail(complaint, pytrace=False)
 
@@ -278,11 +276,12 @@ def test_what_the_documentation_shows_works(page, language, text, tmp_path):
     ('', 'celadon bridge chek CONFIG.yaml\n', 'there is no verb chek'),
     ('', 'celadon bridge check [--onlin] CONFIG.yaml\n', 'there is no --onlin;'),
     ('', 'celadon top bridge.yaml   watch the routes\n', 'cannot be pasted'),
-    ('text needs root', 'systemctl reload a  # reloads\nsystemctl status a  shows the state\n', '`systemctl status a  shows the state` cannot'),
+    ('text needs root', 'ls\n', 'a label is only the name of a language'),
+    ('sh', 'systemctl reload a  # reloads\nsystemctl status a  shows the state\n', '`systemctl status a  shows the state` cannot'),
     ('', 'ls\n', 'name the language'),
-    ('text', 'systemctl poweroff\n', 'say behind `text` why'),
+    ('text', 'systemctl poweroff\n', 'write <!-- skip: REASON -->'),
     ('python', '', 'nobody tries blocks of `python`'),
     ('indented', 'ls\n', 'nobody tries blocks of `indented`'),
 ])
 def test_a_mistake_is_named(language, text, words, tmp_path):
-    assert words in complaint_about('docs/X.md', language, text, tmp_path)
+    assert words in complaint_about('docs/X.md', language, '', text, tmp_path)
