@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/fleet/lifecycle.h"
 
+#include "base/leak_check.h"
 #include "bridge/config/uses.h"
 #include "bridge/event/jq_program.h"
 #include "bridge/fleet/fan_out.h"
@@ -45,11 +46,37 @@ void bridge_generation_unref(bridge_generation *generation)
 
 /* --- One route -------------------------------------------------------------------------------- */
 
+/* Few permits, because a busy key's next event waits for a slot behind all other contenders. */
+static unsigned count_contender_permits(const bridge_route_config *config)
+{
+        return 2 + config->concurrency / 8;
+}
+
+static void check_route_counters(const bridge_route *route)
+{
+        cel_check_zero(route->meter.in_hand);
+        cel_check_zero(route->meter.in_hand_bytes);
+        cel_check_zero(route->meter.inflight);
+        cel_check_zero(route->from_shared);
+        cel_check_zero(route->stoppers);
+        cel_check_zero(route->retries_waiting);
+        cel_check_zero(route->quick_retries_waiting);
+        cel_check_zero(route->first_attempts_waiting);
+        cel_check_zero(route->own_slots.taken);
+        cel_check_zero(route->own_slots.waiting);
+        if (!route->lanes)
+                return;
+        cel_check_zero(route->lanes->places_n);
+        cel_check_zero(route->lanes->contenders.waiting_n);
+        cel_check_zero(count_contender_permits(route->config) - route->lanes->contenders.permits);
+}
+
 void bridge_route_free(cel_ctx *ctx, bridge_route *route)
 {
         if (!route)
                 return;
         assert(!route->breaker_task);
+        check_route_counters(route);
         bridge_target_free(route->target);
         bridge_batcher_free(route->batcher);
         if (route->server) {
@@ -134,8 +161,8 @@ int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, unsigned generation,
                 route->lanes = calloc(1, sizeof(*route->lanes));
                 r = route->lanes ? 0 : CEL_ENOMEM;
         }
-        if (route->lanes) /* few permits, because a busy key's next event waits for a slot behind all other contenders */
-                route->lanes->contenders.permits = 2 + config->concurrency / 8;
+        if (route->lanes)
+                route->lanes->contenders.permits = count_contender_permits(config);
         if (r >= 0 && config->flow.isolation_key) {
                 route->isolation = bridge_isolation_new(route);
                 r = route->isolation ? 0 : CEL_ENOMEM;

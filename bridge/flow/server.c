@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/flow/server.h"
 
+#include "base/leak_check.h"
 #include "bridge/api/follow.h"
 
 #include <stdio.h>
@@ -42,6 +43,8 @@ bridge_server *bridge_server_put(bridge_names *servers, bridge_server *server)
 {
         if (!server || --server->refs > 0)
                 return NULL;
+        cel_check_zero(server->slots.taken);
+        cel_check_zero(server->slots.waiting);
         if (*server->name)
                 bridge_names_drop(servers, server->name);
         free(server);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/inbound/counters.h"
 
+#include "base/leak_check.h"
+
 #include <stdlib.h>
 
 enum { DIGITS = 5 }; /* status classes: 1xx to 5xx */
@@ -22,8 +24,10 @@ bridge_tally *bridge_tally_new(bridge_histogram *of_all)
 
 void bridge_tally_unref(bridge_tally *tally)
 {
-        if (tally && --tally->refs == 0)
-                free(tally);
+        if (!tally || --tally->refs > 0)
+                return;
+        cel_check_zero(tally->inflight);
+        free(tally);
 }
 
 void bridge_tally_answer(bridge_tally *tally, int status, bridge_problem problem)

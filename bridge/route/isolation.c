@@ -2,6 +2,7 @@
 #include "bridge/route/isolation.h"
 
 #include "base/hash.h"
+#include "base/leak_check.h"
 #include "bridge/route/consumer_control.h"
 #include "bridge/route/journal.h"
 #include "bridge/route/park.h"
@@ -70,8 +71,15 @@ static void drop_oldest_idle(bridge_isolation *isolation)
 
 bridge_isolation *bridge_isolation_free(bridge_isolation *isolation)
 {
-        while (isolation && isolation->idle_n > 0)
+        if (!isolation)
+                return NULL;
+        while (isolation->idle_n > 0)
                 drop_oldest_idle(isolation);
+        FOR_EACH_TENANT (isolation, tenant)
+                cel_check_zero(tenant->held);
+        cel_check_zero(isolation->from_source);
+        cel_check_zero(isolation->blocked_waiting);
+        cel_check_zero(isolation->hanging);
         free(isolation);
         return NULL;
 }
@@ -141,6 +149,11 @@ void bridge_tenant_leave(bridge_delivery *d, cel_time now)
         isolation->from_source -= !d->from_backlog;
         if (--tenant->held > 0)
                 return;
+        cel_check_zero(tenant->from_source);
+        cel_check_zero(tenant->blocked_waiting);
+        cel_check_zero(tenant->share.taken);
+        cel_check_zero(tenant->slots.taken);
+        cel_check_zero(tenant->slots.waiting);
 
         /* Appending to the first node puts the tenant at the front of the list. */
         cel__list_append(is_forgettable(tenant, now) ? isolation->idle.next : &isolation->idle,

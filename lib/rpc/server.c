@@ -6,6 +6,7 @@
  * ended. It holds the transport until then. */
 #include "rpc/server.h"
 #include "base/assert.h"
+#include "base/leak_check.h"
 #include "rt/runtime.h"
 #include "rt/task.h"
 
@@ -344,6 +345,10 @@ static void server_destroy(cel_rpc_server *server)
         cel_future_unref(server->freed);
         cel_event_free(server->idle);
         cel_event_free(server->moved);
+        cel_check_zero(server->stats.running);
+        cel_check_zero(server->stats.waiting);
+        cel_check_zero(server->stats.replying);
+        cel_check_zero(server->monitors);
         cel__intake_fini(&server->intake);
         cel__seen_free(server->missing);
         free(server->asked);

@@ -2,6 +2,7 @@
 #include "world.h"
 
 #include "base/assert.h"
+#include "base/leak_check.h"
 #include "base/random.h"
 #include "base/wall_clock.h"
 #include "net/resolve.h"
@@ -294,6 +295,7 @@ static int64_t due_ns(const party *p)
 
 void world_begin(uint64_t seed, world_server server, void *arg)
 {
+        cel__checks_leaks = true;
         world.clock = cel_clock_new_manual();
         cel_assert(world.clock);
         world.began_ns = cel_clock_now(world.clock).ns;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "test.h"
 
+#include "base/leak_check.h"
+
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -70,6 +72,7 @@ int main(int argc, char **argv)
         }
         if (argc > 2)
                 cmocka_set_test_filter(argv[2]);
+        cel__checks_leaks = true;
         cmocka_set_message_output(CM_OUTPUT_TAP);
         return _cmocka_run_group_tests(argv[1], tests, n, NULL, NULL);
 }
