@@ -11,6 +11,11 @@ static int wait_up(cel_ctx *ctx, const bus *b)
         return b->up ? cel_await(ctx, b->up, NULL) : 0;
 }
 
+static int bus_ready(cel_ctx *ctx, void *arg)
+{
+        return wait_up(ctx, arg);
+}
+
 static int bus_await_up(cel_ctx *ctx, void *arg, unsigned *attempts)
 {
         bus *b = arg;
@@ -38,10 +43,8 @@ static int bus_declare(cel_ctx *ctx, void *arg, const cel_queue *queue)
         return wait_up(ctx, b);
 }
 
-static int bus_publish(cel_ctx *ctx, void *arg, const cel_message *message, unsigned flags)
+static void keep_published(bus *b, unsigned n, const cel_message *message, unsigned flags)
 {
-        bus *b = arg;
-        unsigned n = b->published_n++;
         bus_published *p = &b->published[n];
 
         CHECK(n < BUS_MESSAGES_MAX && message->body_bytes < sizeof(p->body));
@@ -53,10 +56,21 @@ static int bus_publish(cel_ctx *ctx, void *arg, const cel_message *message, unsi
         snprintf(p->expiration, sizeof(p->expiration), "%s", message->expiration ? message->expiration : "");
         memcpy(p->body, message->body, message->body_bytes);
         p->mandatory = flags & CEL_PUBLISH_MANDATORY;
+}
+
+static int bus_publish(cel_ctx *ctx, void *arg, const cel_message *message, unsigned flags)
+{
+        bus *b = arg;
+        unsigned n = b->published_n++;
+
+        if (!b->only_counts)
+                keep_published(b, n, message, flags);
         int r = b->confirms ? cel_await(ctx, b->confirms, NULL) : 0;
         if (r < 0)
                 return r;
-        return b->outcomes[n] < 0 ? cel_fail(ctx, b->outcomes[n], "as the test wants it") : 0;
+        return n < BUS_MESSAGES_MAX && b->outcomes[n] < 0
+                       ? cel_fail(ctx, b->outcomes[n], "as the test wants it")
+                       : 0;
 }
 
 static int bus_subscribe(cel_ctx *ctx, void *arg, const cel__subscription_options *options,
@@ -104,6 +118,11 @@ static void bus_unsubscribe(void *subscription)
         ((bus_subscription *)subscription)->gone = true;
 }
 
+static void bus_resubscribe(void *subscription)
+{
+        ((bus_subscription *)subscription)->resubscriptions++;
+}
+
 static void bus_doubt(void *subscription)
 {
         ((bus_subscription *)subscription)->doubts++;
@@ -142,7 +161,9 @@ static void bus_close(cel_ctx *ctx, void *arg)
 
 static cel_transport_stats bus_get_stats(void *arg)
 {
-        return (cel_transport_stats){.connected = true, .blocked = ((bus *)arg)->blocked};
+        const bus *b = arg;
+
+        return (cel_transport_stats){.connected = !b->reports_outage, .blocked = b->blocked};
 }
 
 static void bus_miss_replies(void *arg)
@@ -152,6 +173,7 @@ static void bus_miss_replies(void *arg)
 
 static const cel__driver bus_driver = {.scheme = "test",
                                        .get_stats = bus_get_stats,
+                                       .ready = bus_ready,
                                        .await_up = bus_await_up,
                                        .is_settling = bus_is_settling,
                                        .miss_replies = bus_miss_replies,
@@ -161,6 +183,7 @@ static const cel__driver bus_driver = {.scheme = "test",
                                        .publish = bus_publish,
                                        .subscribe = bus_subscribe,
                                        .consumes = bus_consumes,
+                                       .resubscribe = bus_resubscribe,
                                        .doubt = bus_doubt,
                                        .stop = bus_stop,
                                        .delete_queue = bus_delete_queue,

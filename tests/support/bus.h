@@ -22,6 +22,7 @@ typedef struct bus_subscription {
         char queues[BUS_QUEUES_MAX][256];
         unsigned stops;  /* how often that was asked for */
         unsigned doubts; /* how often the bus was to look after it */
+        unsigned resubscriptions;
         bool stopped, gone;
 } bus_subscription;
 
@@ -31,6 +32,7 @@ typedef struct bus {
         cel_future *up; /* declaring and consuming wait for it; NULL: they need not */
         bool settling;
         bool blocked;
+        bool reports_outage;                  /* in its statistics */
         unsigned misses;                      /* how often replies were reported as missing */
         unsigned connects_failing;            /* attempts to connect, at once */
         char declared[BUS_MESSAGES_MAX][300]; /* "exchange", "exchange (fanout)" or "exchange queue" */
@@ -42,6 +44,7 @@ typedef struct bus {
 
         bus_published published[BUS_MESSAGES_MAX];
         unsigned published_n;
+        bool only_counts; /* `published` stays empty, so messages may have any number, size and type */
         int outcomes[BUS_MESSAGES_MAX]; /* of the publishes, in their order: 0, or an error */
         cel_future *confirms;           /* publishing waits for it; NULL: it need not */
 
