@@ -5,7 +5,7 @@ A program without process() may leave its `async for` by an exception, and start
 unsettled event, so the listener's weak reference stays alive, and the event would not be requeued until another event arrives. These functions
 find out whether that variable is the last reference.
 
-The listener calls them only after a loop was left at an event that is neither settled nor in a process() block."""
+The listener calls them only after a loop has left or passed an event that is neither settled nor in a process() block."""
 from __future__ import annotations
 
 import dis
