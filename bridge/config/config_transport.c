@@ -25,7 +25,9 @@ static bool read_url(bridge_decoder *d, const char *key, const bridge_yaml_node 
 
         if (!bridge_check_text(d, &field, node))
                 return false;
-        int r = bridge_transport_url_read(node->text, &url, why, sizeof(why));
+        int r = d->without_secrets ? bridge_transport_url_outline(node->text, &url, &broker->is_unknown, why,
+                                                                  sizeof(why))
+                                   : bridge_transport_url_read(node->text, &url, why, sizeof(why));
         if (r >= 0)
                 broker->url = bridge_own(d, url, free_url);
         if (r >= 0 && broker->url)

@@ -28,8 +28,9 @@ typedef struct bridge_broker_config {
         /* The transport's name, with a number ("events/2") if the transport has several brokers. */
         char name[BRIDGE_BROKER_NAME_BYTES];
 
-        char *url;     /* owned; contains the secrets as read with the file: never print it */
-        char *written; /* owned; with unresolved secret references (transport_url.h): never print it */
+        char *url;       /* owned; contains the secrets as read with the file: never print it */
+        char *written;   /* owned; with unresolved secret references (transport_url.h): never print it */
+        bool is_unknown; /* `url` is made up: see bridge_transport_url_outline() */
 } bridge_broker_config;
 
 typedef struct bridge_transport_config {

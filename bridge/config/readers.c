@@ -94,6 +94,8 @@ bool bridge_check_secret(bridge_decoder *d, const bridge_schema_field *field, co
         char why[BRIDGE_SECRET_WHY_BYTES] = "";
         bridge_secret secret;
 
+        if (d->without_secrets)
+                return true;
         if (bridge_secret_read(node->text, &secret, why) < 0) {
                 bridge_report_node(d->report, node, "the secret in \"%s\" %s", field->key, why);
                 return false;
@@ -115,7 +117,7 @@ void bridge_read_signing_key(bridge_decoder *d, const bridge_yaml_node *node, br
         bridge_signing_key *key;
         bridge_secret secret;
 
-        if (!bridge_check_kind(d, "a secret", node, BRIDGE_YAML_TEXT))
+        if (!bridge_check_kind(d, "a secret", node, BRIDGE_YAML_TEXT) || d->without_secrets)
                 return;
         if (bridge_secret_read(node->text, &secret, why) < 0) {
                 bridge_report_node(d->report, node, "a secret %s", why);

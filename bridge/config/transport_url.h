@@ -17,6 +17,11 @@
  * Errors: CEL_EINVAL, with a sentence in `why` that contains no secret; CEL_ETOOBIG; CEL_ENOMEM. */
 int bridge_transport_url_read(const char *written, char **ret_url, char *why, size_t why_bytes);
 
+/* The same for a command that needs only the virtual host and the options. A made-up host replaces the credentials and the hosts, and is
+ * different for each written URL. If the whole URL is a secret that cannot be read, all of *ret_url is made up, and *ret_is_unknown is true. */
+int bridge_transport_url_outline(const char *written, char **ret_url, bool *ret_is_unknown, char *why,
+                                 size_t why_bytes);
+
 /* Resolve the environment and secret references before the query of an API's URL. A reference can supply
  * the whole URL, the host or part of the path. Its value comes from the operator, so URL delimiters in it
  * are not encoded. Event fields, and placeholders with a filter, are left for the template.

@@ -13,8 +13,8 @@ enum { DUE_MS_MAX = 60 * 60 * 1000, DELIVERIES_MAX = 1000000000, ANSWERS_MS_MAX 
 /* --- The queues ------------------------------------------------------------------------------- */
 
 /* `ttl_ms` 0: none. A queue that bridges consume gets a delivery limit that is never reached: see bridge_binding_arguments(). */
-static int declare_queue(cel_ctx *ctx, cel_transport *transport, const char *name, const char *next_exchange,
-                         int64_t ttl_ms, bool is_consumed)
+static int describe_queue(const char *name, const char *next_exchange, int64_t ttl_ms, bool is_consumed,
+                          bridge_declaration_fn *fn, void *arg)
 {
         const struct {
                 const char *name, *value;
@@ -34,37 +34,53 @@ static int declare_queue(cel_ctx *ctx, cel_transport *transport, const char *nam
         if (r >= 0 && is_consumed)
                 r = cel_headers_set_int(arguments, "x-delivery-limit", DELIVERIES_MAX);
         if (r < 0)
-                return cel_fail(ctx, r, "%s", cel_error_text(r));
-        return cel_transport_declare_queue(ctx, transport,
-                                           &(cel_queue){.name = name,
-                                                        .exchange = name,
-                                                        .binding_key = "#",
-                                                        .durable = true,
-                                                        .arguments = arguments});
+                return r;
+        return fn(&(cel_queue){.name = name,
+                               .exchange = name,
+                               .binding_key = "#",
+                               .durable = true,
+                               .arguments = arguments},
+                  arg);
 }
 
-static int declare_due(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config)
+static int describe_due_queue(const bridge_park_config *config, bridge_declaration_fn *fn, void *arg)
 {
-        return declare_queue(ctx, transport, bridge_park_name(config, BRIDGE_PARK_DUE).text, "", DUE_MS_MAX,
-                             true);
+        return describe_queue(bridge_park_name(config, BRIDGE_PARK_DUE).text, "", DUE_MS_MAX, true, fn, arg);
 }
 
-int bridge_park_declare(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config)
+int bridge_park_each_queue(const bridge_park_config *config, bridge_declaration_fn *fn, void *arg)
 {
         if (config->ladder.n == 0) /* `celadon bench` leaves no queues behind */
                 return 0;
         bridge_rung_name due = bridge_park_name(config, BRIDGE_PARK_DUE);
-        int r = declare_due(ctx, transport, config);
+        int r = describe_due_queue(config, fn, arg);
 
         for (size_t i = 0; i <= config->ladder.n; i++) {
                 int64_t ms = i < config->ladder.n ? config->ladder.ms[i] : 0;
                 bridge_rung_name name = ms > 0 ? bridge_park_rung_name(config, ms)
                                                : bridge_park_name(config, BRIDGE_PARK_OVERDUE);
-                int one = declare_queue(ctx, transport, name.text, due.text, ms, ms == 0);
+                int one = describe_queue(name.text, due.text, ms, ms == 0, fn, arg);
 
                 r = one < 0 ? one : r;
         }
         return r;
+}
+
+typedef struct declarer {
+        cel_ctx *ctx;
+        cel_transport *transport;
+} declarer;
+
+static int declare_queue(const cel_queue *queue, void *arg)
+{
+        const declarer *d = arg;
+
+        return cel_transport_declare_queue(d->ctx, d->transport, queue);
+}
+
+int bridge_park_declare(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config)
+{
+        return bridge_park_each_queue(config, declare_queue, &(declarer){ctx, transport});
 }
 
 /* An event that is delivered meanwhile goes back to its position immediately. */
@@ -84,7 +100,7 @@ void bridge_park_use(cel_ctx *ctx, cel_transport *transport, const bridge_park_c
 
         if (config->ladder.n == 0)
                 return;
-        declare_due(ctx, transport, config);
+        describe_due_queue(config, declare_queue, &(declarer){ctx, transport});
         use_queue(ctx, transport, bridge_park_name(config, BRIDGE_PARK_OVERDUE).text);
         for (size_t i = 0; i < config->ladder.n; i++)
                 use_queue(ctx, transport, bridge_park_rung_name(config, config->ladder.ms[i]).text);

@@ -64,6 +64,8 @@ bool bridge_check_readable_file(bridge_decoder *d, const bridge_schema_field *fi
         struct stat status;
         const char *problem = NULL;
 
+        if (d->without_secrets)
+                return true;
         if (stat(node->text, &status) < 0 || access(node->text, R_OK) < 0)
                 problem = strerror(errno);
         else if (!S_ISREG(status.st_mode))

@@ -38,7 +38,8 @@ typedef struct bridge_decoder {
         const bridge_guess *guesses; /* borrowed; NULL: none */
         struct bridge_config *
                 config; /* borrowed; gets the warnings, and has the sections that are read before the routes */
-        bool is_inbound; /* an inbound route is being read */
+        bool is_inbound;      /* an inbound route is being read */
+        bool without_secrets; /* secrets and files need not be readable */
 } bridge_decoder;
 
 typedef struct bridge_schema_field bridge_schema_field;
