@@ -48,6 +48,9 @@ def test_the_page_follows_a_bridge_and_takes_text_for_text(bus, api, start_bridg
 
     bus.publish(notification(1), notification(message_id=HOSTILE))
     browser.wait_for('HTTP 422', HOSTILE)
+    browser.wait_for('Ready messages', 'celadon.dead.instances')
+    assert any(queue['use'] == 'parked' for queue in admin.ask('/status').json()['queues'])
+    assert 'celadon.park' not in browser.run('return document.getElementById("queues").textContent')
     admin.post('/routes/instances/pause')
     browser.wait_for('paused', 'route instances is paused')
     assert browser.run('return document.title') == 'Celadon bridge'
