@@ -69,11 +69,12 @@ const char *cli_check_selection(const bridge_selection *selection)
 
 json_t *cli_letter_json(const bridge_letter *l)
 {
-        return json_pack("{s:o, s:o, s:o, s:I, s:I, s:I, s:o, s:o, s:o}", "dead_at",
+        return json_pack("{s:o, s:o, s:o, s:I, s:I, s:I, s:o, s:o, s:o*, s:o}", "dead_at",
                          bridge_json_text(l->dead_at), "route", bridge_json_text(l->route), "reason",
                          bridge_json_text(l->reason), "status", (json_int_t)l->status, "attempts",
                          (json_int_t)l->attempts, "replays", (json_int_t)l->replays, "queue",
-                         bridge_json_text(l->queue), "idempotency_key", bridge_json_text(l->key), "error",
+                         bridge_json_text(l->queue), "idempotency_key", bridge_json_text(l->key),
+                         "message_id", l->message_id ? bridge_json_text(l->message_id) : NULL, "error",
                          bridge_json_text(l->error));
 }
 
@@ -91,7 +92,8 @@ void cli_print_letter(FILE *out, const bridge_letter *l, const char *failure, bo
                           "%s%s%s route=%s reason=%s status=%" PRId64 " attempts=%" PRId64 " replays=%" PRId64
                           " queue=%s key=%s: %s",
                           failure ? failure : "", failure ? ": " : "", l->dead_at, l->route, l->reason,
-                          l->status, l->attempts, l->replays, l->queue, l->key, l->error);
+                          l->status, l->attempts, l->replays, l->queue,
+                          l->message_id ? l->message_id : l->key, l->error);
         fputc('\n', out);
 }
 

@@ -519,7 +519,8 @@ TEST(the_last_200_failures_are_kept_the_newest_first)
         CHECK_STR(w.answer.body.bytes, "[]\n");
         for (int i = 0; i < 201; i++) {
                 attempts.history.status = 300 + i;
-                bridge_journal_failure(&w.routes[1], &attempts, "retry");
+                bridge_journal_failure(&(bridge_delivery){.route = &w.routes[1], .attempts = attempts},
+                                       "retry");
         }
         json_t *all = ask_json(&w, "/failures", 200);
         CHECK_INT(json_array_size(all), 200);

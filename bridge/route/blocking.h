@@ -25,9 +25,6 @@ void bridge_block_end(bridge_delivery *d, cel_time now);
 /* Iterate over the route's blocking events. `after` is NULL at first. Returns NULL at the end. The result is valid until the caller waits. */
 bridge_delivery *bridge_blocking_next(const bridge_route *route, const bridge_delivery *after, cel_time now);
 
-/* The id by which the operator names a blocking event. Borrowed. */
-const char *bridge_blocking_id(const bridge_delivery *d);
-
 /* For how long the route's oldest blocking event has held up its key; 0: no event is blocking. */
 int64_t bridge_blocked_ms(const bridge_route *route, cel_time now);
 

@@ -155,6 +155,25 @@ def test_an_event_without_an_account_is_dead_lettered_and_not_sent(bus, start_br
         assert [number_of(request) for request in server.requests.items()] == [1]
 
 
+def test_a_dead_letter_without_a_request_is_shown_under_its_message_id(bus, api, start_bridge):
+    """The stored key stays empty, so that a replay gets the key of the route's template."""
+    config = yaml.safe_load(recipe(bus, api))
+    config['routes'][0]['to']['headers'] = {'Idempotency-Key': 'number-{json:/number}'}
+    bridge = start_bridge(yaml.safe_dump(config | {'mem_max': '32MiB'}), services=False).ready()
+    with bus.sender('amq.topic', 'payment.made') as send:
+        send('pay-7', json.dumps({'account': 'one', 'number': 7, 'items': [{}] * 100_000}))
+    assert ' key=pay-7 ' in bridge.wait_log('BRIDGE-DEAD-LETTER').text
+    assert [failure['key'] for failure in Admin(bridge).ask('/failures').json()] == ['pay-7']
+    assert ' key=pay-7: ' in run_program('bridge', 'dead-letters', 'list', bridge.config_path).stdout
+    listed = json.loads(run_program('bridge', 'dead-letters', 'list', '--json', bridge.config_path).stdout)
+    assert (listed['idempotency_key'], listed['message_id']) == ('', 'pay-7')
+
+    assert bridge.drain() == 0
+    bridge = start_bridge(yaml.safe_dump(config), services=False).ready()
+    assert run_program('bridge', 'replay', '--key', 'pay-7', bridge.config_path).returncode == 0
+    assert api.requests.get(0).key == 'number-7'
+
+
 def test_lowering_concurrency_during_an_outage_keeps_the_order(bus, start_bridge):
     down = [True]
     with FaultServer(answering(lambda _: 502 if down else 200)) as server:
