@@ -352,6 +352,59 @@
     held{route="r"}: 7x30
     settled_total{route="r",outcome="ok"}: 600x30
     settled_total{route="r",outcome="diverted"}: 0+600x30
+- name: a poison message has blocked a strict route for twelve minutes, with a restart every five minutes
+  firing: [CeladonEventBlocked]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    blocked_seconds{route="r"}: 0x18 60+60x3 stale 0 60+60x2 stale 0 60
+- name: a silent host has interrupted the block of a strict route for three minutes
+  firing: [CeladonEventBlocked]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    blocked_seconds{route="r"}: 0x18 60+60x3 stale _ 0 60+60x4
+- name: a poison message has blocked a strict route for eight minutes
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    blocked_seconds{route="r"}: 0x22 60+60x7
+- name: the block of a strict route ended three minutes ago
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    blocked_seconds{route="r"}: 0+60x27 0x2
+- name: the events of a healthy burst wait in a strict route for half an hour
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    settled_total{route="r",outcome="ok"}: 0+600x30
+    blocked_seconds{route="r"}: 0x30
+    oldest_unsettled_seconds{route="r"}: 0+60x30
+- name: the queue of a strict route has no leader, and reports zeros
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_consumers{queue="q",use="source"}: 1x26 0x3
+    queue_messages{queue="q",use="source"}: 0x30
+- name: the queue of a strict route has no leader, and does not reply
+  firing: [CeladonStrictRouteStalled]
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_consumers{queue="q",use="source"}: 1x26 stale
+    queue_messages{queue="q",use="source"}: 0x26 stale
+- name: a strict route with an empty queue is paused in its configuration
+  firing: []
+  series:
+    strict_info{route="r",order="key",dead_letter_queue="dead"}: 1x30
+    source_info{route="r",queue="q"}: 1x30
+    queue_consumers{queue="q",use="source"}: 1x20 0x9
+    queue_messages{queue="q",use="source"}: 0x30
+    paused{route="r"}: 0x20 1x9
 - name: a strict route has a dead letter from before the first scrape
   firing: [CeladonStrictDeadLetter]
   series:
