@@ -83,7 +83,7 @@ def documented_config(page, transport, api_url):
     transports = {'transport': transport} if isinstance(transport, str) else {f'  {name}': url for name, url in transport.items()}
     for known, here in {**{rf'(?<=^{name}: )\S+': url for name, url in transports.items()},
                         r'(?<=url: ")https?://[^/"]+': api_url,
-                        r'(?<=listen: ")[^"]+': lambda _: f'127.0.0.1:{process.free_port()}'}.items():
+                        r'(?<=(?:listen|probes): ")[^"]+': lambda _: f'127.0.0.1:{process.free_port()}'}.items():
         text = re.sub(known, here, text, flags=re.MULTILINE)
     return text
 

@@ -101,7 +101,8 @@ class Visit:
 class FaultServer:
     """On 127.0.0.1; with `certificate` (certificate file, key file) it speaks TLS, as localhost."""
 
-    def __init__(self, fault=None, certificate=None):
+    def __init__(self, fault=None, certificate=None, address=None):
+        """`address` is another (host, port) to listen at, for which `url` does not apply."""
         self.requests = Feed('requests at the fault server')
         self.answered = Feed('answers of the fault server')
         self.connections = Feed('connections to the fault server')
@@ -111,7 +112,7 @@ class FaultServer:
         self.url = f'http{"s" if certificate else ""}://{"localhost" if certificate else "127.0.0.1"}:{self.port}'
         self._visits = set()
         self._lock = threading.Lock()
-        self._listener = Listener(socket.AF_INET, ('127.0.0.1', self.port), self._on_connection)
+        self._listener = Listener(socket.AF_INET, address or ('127.0.0.1', self.port), self._on_connection)
 
     def __enter__(self):
         return self
