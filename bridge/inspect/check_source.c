@@ -36,20 +36,25 @@ static void judge_consumers(const bridge_looking *l, const bridge_queue_use *use
 {
         bool is_single = bridge_has_single_active_consumer(queue);
 
-        if (consumers < (is_single ? 1 : 2)) /* the count may omit standbys */
-                return;
-        if (is_single)
+        if (is_single && consumers > 0)
                 name_active_consumer(l, use->name, queue);
-        else if (use->ordered && json_object_get(queue, "arguments"))
+        if (is_single || !use->ordered)
+                return;
+        if (!json_object_get(queue, "arguments"))
+                bridge_find(
+                        l->findings, BRIDGE_UNSEEN,
+                        "route \"%s\": whether queue \"%s\" has a single active consumer, as ordering requires: add --management",
+                        use->route->name, use->name);
+        else if (consumers > 1)
                 bridge_find(
                         l->findings, BRIDGE_WRONG,
                         "route \"%s\": queue \"%s\" has %u consumers and no single active consumer, so events are delivered out of order: run one bridge until the queue is declared again with x-single-active-consumer",
                         use->route->name, use->name, consumers);
-        else if (use->ordered)
+        else
                 bridge_find(
-                        l->findings, BRIDGE_UNSEEN,
-                        "route \"%s\": whether only one of the %u consumers of queue \"%s\" is active, as ordering requires: add --management",
-                        use->route->name, consumers, use->name);
+                        l->findings, BRIDGE_RISK,
+                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer would break the order: follow \"Adding a single active consumer\" in the manual (operations/rabbitmq.md)",
+                        use->route->name, use->name);
 }
 
 static void judge_lifetime(const bridge_looking *l, const bridge_queue_use *use, const json_t *queue)

@@ -5,6 +5,7 @@
 #include "bridge/inspect/queue_settings.h"
 #include "bridge/text/json.h"
 #include "bridge/text/text.h"
+#include "wire/url.h"
 
 #include <celadon/http.h>
 #include <celadon/stream.h>
@@ -111,6 +112,16 @@ static int read_answer(cel_ctx *ctx, const cel_http_response *response, const pa
                                   host_n, management->host, status);
 }
 
+/* RabbitMQ hides a virtual host from a user who has no entry in its permissions, even from a user with the tag "monitoring". */
+static int explain_hidden_vhost(cel_ctx *ctx, const parts *management, int status)
+{
+        return cel_fail(
+                ctx, CEL_EAUTH,
+                "%.*s returned HTTP %d for the virtual host: the virtual host does not exist, or the user has no permissions in it; "
+                "empty permissions are enough: rabbitmqctl set_permissions -p VHOST USER '^$' '^$' '^$'",
+                (int)management->host_n, management->host, status);
+}
+
 static int ask(cel_ctx *ctx, const asking *a, const char *path, json_t **ret_json)
 {
         cel_auto(cel_http_response) *response = NULL;
@@ -121,7 +132,12 @@ static int ask(cel_ctx *ctx, const asking *a, const char *path, json_t **ret_jso
         int r = url.error < 0
                         ? cel_fail(ctx, url.error, "its URL: %s", cel_error_text(url.error))
                         : cel_http_send(ctx, a->client, &(cel_http_request){.url = url.bytes}, &response);
-        if (r >= 0)
+        int status = r >= 0 ? cel_http_response_status(response) : 0;
+
+        /* The first request names no virtual host, and has shown that this is the management API and that the user may log in. */
+        if (strchr(path, '%') && (status == 401 || status == 404))
+                r = explain_hidden_vhost(ctx, &a->management, status);
+        else if (r >= 0)
                 r = read_answer(ctx, response, &a->management, ret_json);
         bridge_text_fini(&url);
         return r;
@@ -139,6 +155,8 @@ static const struct {
          offsetof(bridge_broker_view, queues), false},
         {"/api/bindings/%?columns=source,destination,destination_type,routing_key,arguments",
          offsetof(bridge_broker_view, bindings), false},
+        {"/api/exchanges/%?disable_stats=true&columns=name,type,durable",
+         offsetof(bridge_broker_view, exchanges), true},
         {"/api/consumers/%?columns=queue,active,channel_details", offsetof(bridge_broker_view, consumers),
          true},
         {"/api/policies/%", offsetof(bridge_broker_view, policies), true},
@@ -164,24 +182,21 @@ static int ask_all(cel_ctx *ctx, const asking *a, bridge_broker_view *view)
         view->major = atoi(view->version);
         bridge_policies_note(view->queues, view->policies, view->operators);
         view->queues_named = bridge_name_queues(view->queues);
-        return view->queues_named ? 0 : CEL_ENOMEM;
+        view->exchanges_named = bridge_name_queues(view->exchanges);
+        return view->queues_named && view->exchanges_named ? 0 : CEL_ENOMEM;
 }
 
-int bridge_management_look(cel_ctx *ctx, const char *url, const char *transport, bridge_broker_view *ret_view)
+/* `ca_file` is NULL for the system's CA certificates. */
+static int read_view(cel_ctx *ctx, asking *a, const char *ca_file, bridge_broker_view *ret_view)
 {
+        const cel_http_client_options options = {.response_bytes_max = ANSWER_BYTES_MAX, .ca_file = ca_file};
         bridge_broker_view view = {0};
-        asking a = {.url = url, .transport_url = transport};
+        int r = cel_http_client_open(ctx, &options, &a->client);
 
-        if (strncmp(url, "http", 4) != 0 || !split(url, false, &a.management) ||
-            !split(transport, true, &a.transport))
-                return cel_fail(ctx, CEL_EINVAL,
-                                "--management must be a URL such as http://user:password@host:15672");
-        int r = cel_http_client_open(ctx, &(cel_http_client_options){.response_bytes_max = ANSWER_BYTES_MAX},
-                                     &a.client);
         if (r < 0)
-                return cel_fail(ctx, r, "%s", cel_error_text(r));
-        r = ask_all(ctx, &a, &view);
-        cel_http_client_free(a.client);
+                return r;
+        r = ask_all(ctx, a, &view);
+        cel_http_client_free(a->client);
         if (r >= 0)
                 *ret_view = view;
         else
@@ -189,11 +204,47 @@ int bridge_management_look(cel_ctx *ctx, const char *url, const char *transport,
         return r;
 }
 
+/* The system's CA certificates have not verified the management API. Try the CA certificates that verify the broker. */
+static int read_view_with_broker_ca(cel_ctx *ctx, asking *a, bridge_broker_view *ret_view)
+{
+        cel_auto(cel__url) *url = NULL;
+        char why[256];
+        int r = cel__url_parse(a->transport_url, &url, why, sizeof(why));
+
+        if (r < 0)
+                return cel_fail(ctx, r, "transport URL: %s", why);
+        const char *ca_file = cel__url_get(url, "ssl_ca_file");
+
+        if (!ca_file)
+                ca_file = getenv("SSL_CERT_FILE");
+        r = ca_file && *ca_file ? read_view(ctx, a, ca_file, ret_view) : CEL_ETLS;
+        if (r == CEL_ETLS)
+                return cel_fail(ctx, r,
+                                "%s; for --management, ca_file is the option ssl_ca_file of the broker's URL",
+                                cel_ctx_error_text(ctx, r));
+        return r;
+}
+
+int bridge_management_look(cel_ctx *ctx, const char *url, const char *transport, bridge_broker_view *ret_view)
+{
+        asking a = {.url = url, .transport_url = transport};
+
+        if (strncmp(url, "http", 4) != 0 || !split(url, false, &a.management) ||
+            !split(transport, true, &a.transport))
+                return cel_fail(ctx, CEL_EINVAL,
+                                "--management must be a URL such as http://user:password@host:15672");
+        int r = read_view(ctx, &a, NULL, ret_view);
+
+        return r == CEL_ETLS ? read_view_with_broker_ca(ctx, &a, ret_view) : r;
+}
+
 void bridge_broker_view_fini(bridge_broker_view *view)
 {
         json_decref(view->overview);
         json_decref(view->queues);
         json_decref(view->queues_named);
+        json_decref(view->exchanges);
+        json_decref(view->exchanges_named);
         json_decref(view->bindings);
         json_decref(view->consumers);
         json_decref(view->nodes);

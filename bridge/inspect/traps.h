@@ -30,6 +30,13 @@ void bridge_judge_circle(bridge_findings *findings, const bridge_queue_use *use,
 void bridge_judge_replicas(bridge_findings *findings, const bridge_queue_use *use, const json_t *queue,
                            const json_t *nodes);
 
+/* Is RabbitMQ's `version` known, and `major`.`minor` or later? */
+bool bridge_is_version_at_least(const char *version, unsigned major, unsigned minor);
+
+/* Warn of a replicated source queue that waits long for the consumers of a failed node. `version` is RabbitMQ's. */
+void bridge_judge_failover(bridge_findings *findings, const bridge_queue_use *use, const json_t *queue,
+                           const char *version);
+
 /* Does a node of the broker take no messages, or not see the others? `nodes` is the management API's array of them. */
 void bridge_judge_nodes(bridge_findings *findings, const json_t *nodes);
 
