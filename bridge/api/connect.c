@@ -219,6 +219,8 @@ const char *bridge_connect_remedy(const bridge_connect_config *config, const cha
 #undef UNUSED
         size_t https_n = 2, i = strncasecmp(url, "https:", 6) == 0 ? 0 : https_n;
 
+        if (code == CEL_ETLS && !config->ca_file && getenv("SSL_CERT_FILE"))
+                return "; SSL_CERT_FILE does not apply to APIs: to trust that file, set ca_file: \"{env:SSL_CERT_FILE}\" in \"tls\"";
         if (config->proxy_url || (code != CEL_ECONNECT && code != CEL_ERESOLVE && code != CEL_ETIMEDOUT))
                 return "";
         for (; i < sizeof(variables) / sizeof(variables[0]); i++)

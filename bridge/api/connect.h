@@ -51,8 +51,8 @@ typedef struct bridge_connector {
 int bridge_connector_open(cel_ctx *ctx, bridge_connector *connector);
 void bridge_connector_close(bridge_connector *connector);
 
-/* What may help when a request to this URL has failed with `code`, and nothing of it was sent: a proxy that the environment names, and that is not
- * used. The end of a sentence, static; "": nothing. */
+/* What may help when a request to this URL has failed with `code`, and nothing of it was sent: a proxy or CA file that the environment names, and
+ * that is not used. The end of a sentence, static; "": nothing. */
 const char *bridge_connect_remedy(const bridge_connect_config *config, const char *url, int code);
 
 /* The clients to send with now, to be released when that is done. If a second has passed, looks first whether a file has

@@ -227,10 +227,14 @@ int bridge_keystone_read(const bridge_keystone_config *config, int status, const
 
 /* --- Both ------------------------------------------------------------------------------------- */
 
+const char *bridge_keystone_secret(const bridge_keystone_config *config)
+{
+        return config->password ? config->password : config->application_credential_secret;
+}
+
 int bridge_keystone_fetch(cel_ctx *ctx, const bridge_keystone_config *config, cel_http_client *http,
                           bridge_token **ret_token)
 {
-        const char *reference = config->password ? config->password : config->application_credential_secret;
         bridge_text body = {.bytes_max = REQUEST_BYTES_MAX, .is_secret = true};
         cel_auto(cel_http_response) *response = NULL;
         char url[URL_BYTES_MAX + 32], why[WHY_BYTES];
@@ -239,7 +243,7 @@ int bridge_keystone_fetch(cel_ctx *ctx, const bridge_keystone_config *config, ce
         int64_t now_ms = bridge_time_of_day_ms();
         bridge_secret secret;
 
-        if (bridge_secret_read(reference, &secret, why) < 0)
+        if (bridge_secret_read(bridge_keystone_secret(config), &secret, why) < 0)
                 return cel_fail(ctx, CEL_EAUTH, "the secret %s", why);
         bridge_keystone_put_request(config, secret.bytes, &body);
         bridge_secret_wipe(&secret);
@@ -253,5 +257,8 @@ int bridge_keystone_fetch(cel_ctx *ctx, const bridge_keystone_config *config, ce
         r = bridge_keystone_read(config, cel_http_response_status(response),
                                  cel_http_response_header(response, "X-Subject-Token"), answer, n, asked,
                                  now_ms, why, ret_token);
-        return r == CEL_EAUTH ? cel_fail(ctx, r, "%s", why) : r;
+        return r == CEL_EAUTH
+                       ? cel_fail(ctx, bridge_token_error_of_status(cel_http_response_status(response)), "%s",
+                                  why)
+                       : r;
 }

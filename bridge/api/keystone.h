@@ -25,6 +25,9 @@ typedef struct bridge_keystone_config {
         char *region_name;                   /* owned; NULL: any */
 } bridge_keystone_config;
 
+/* The reference of the secret that a login sends. Borrowed. */
+const char *bridge_keystone_secret(const bridge_keystone_config *config);
+
 /* Ask for a token: see bridge_token_fetch_fn. Its endpoint has no / at its end. */
 int bridge_keystone_fetch(cel_ctx *ctx, const bridge_keystone_config *config, cel_http_client *http,
                           bridge_token **ret_token);

@@ -169,5 +169,14 @@ int bridge_oauth2_fetch(cel_ctx *ctx, const bridge_oauth2_config *config, cel_ht
                 return r;
         const char *answer = cel_http_response_body(response, &n);
         r = bridge_oauth2_read(cel_http_response_status(response), answer, n, asked, why, ret_token);
-        return r == CEL_EAUTH ? cel_fail(ctx, r, "%s", why) : r;
+        if (r != CEL_EAUTH)
+                return r;
+        /* Some issuers do not decode the secret in the Authorization header. */
+        bool may_need_post = !config->secret_in_body && strstr(answer, "invalid_client");
+
+        return cel_fail(
+                ctx, bridge_token_error_of_status(cel_http_response_status(response)), "%s%s", why,
+                may_need_post
+                        ? "; if the secret is correct and has characters such as +/=, set \"client_auth: post\""
+                        : "");
 }

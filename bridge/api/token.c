@@ -5,9 +5,13 @@
  * fetched it, or has failed to: then it fails likewise, so that a crowd costs an issuer that is down one request. */
 #include "bridge/api/token.h"
 
+#include "base/hash.h"
+#include "bridge/api/secret.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* --- A token ---------------------------------------------------------------------------------- */
 
@@ -83,6 +87,37 @@ static bool is_good(const bridge_token_cache *cache, cel_time now)
         return token && token != cache->refused && now.ns < token->expires_at.ns;
 }
 
+/* --- Denied logins ---------------------------------------------------------------------------- */
+
+int bridge_token_error_of_status(int status)
+{
+        return status == 400 || status == 401 ? CEL_EREMOTE : CEL_EAUTH;
+}
+
+/* Returns 0 if the secret cannot be read. Not inlined, so that the secret's buffer is off the stack during the login. */
+__attribute__((noinline)) static uint64_t hash_login_secret(const bridge_token_cache *cache)
+{
+        char why[BRIDGE_SECRET_WHY_BYTES];
+        bridge_secret secret;
+
+        if (!cache->login_secret || bridge_secret_read(cache->login_secret, &secret, why) < 0)
+                return 0;
+        uint64_t hash = cel__hash_bytes(secret.bytes, secret.n, 0);
+
+        bridge_secret_wipe(&secret);
+        return hash;
+}
+
+static void postpone_login(bridge_login_backoff *backoff, uint64_t secret_hash, cel_time now)
+{
+        static const int64_t waits_ms[] = {2000, 8000, 30000, 60000};
+        const unsigned last = sizeof(waits_ms) / sizeof(waits_ms[0]) - 1;
+
+        backoff->until = cel_time_add_ms(now, waits_ms[MIN(backoff->denials, last)]);
+        backoff->secret_hash = secret_hash;
+        backoff->denials++;
+}
+
 /* --- The cache -------------------------------------------------------------------------------- */
 
 static int new_place(bridge_token_place **list, uint64_t key, bridge_token_place **ret_place)
@@ -153,6 +188,7 @@ static void note_success(cel_ctx *ctx, bridge_token_cache *cache, bridge_token *
         if (place->failing)
                 cel_info(ctx, "BRIDGE-AUTH-RENEWED", "route=%s obtained credentials again", cache->name);
         place->failing = false;
+        place->backoff = (bridge_login_backoff){0};
         /* If the new token is the refused one, the API may have changed its mind. */
         cache->refused = bridge_token_unref(cache->refused);
         bridge_token_unref(place->token);
@@ -167,7 +203,8 @@ static void note_failure(cel_ctx *ctx, bridge_token_cache *cache, int code)
 
         cache->fetches_failed++;
         place->failures++;
-        snprintf(place->why, sizeof(place->why), "%s", cel_ctx_error_text(ctx, code));
+        snprintf(place->why, sizeof(place->why), "%s%s", cel_ctx_error_text(ctx, code),
+                 code == CEL_ETLS && cache->tls_remedy ? cache->tls_remedy : "");
         if (!place->failing)
                 cel_warn(ctx, "BRIDGE-AUTH-NOT-RENEWED", "route=%s cannot renew its credentials%s: %s",
                          cache->name, is_good(cache, now) ? ", and keeps using the current credentials" : "",
@@ -181,23 +218,33 @@ static void note_failure(cel_ctx *ctx, bridge_token_cache *cache, int code)
         place->token->renew_at = cel_time_add_ms(now, left_ms > 10000 ? left_ms / 10 : 1000);
 }
 
-/* While the old one is good, half of the time is left to send that. */
+/* While the old token is usable, half of the attempt's time is left to send that token. Otherwise only the attempt's deadline applies. */
 static int64_t fetch_ms_max(cel_ctx *ctx, const bridge_token_cache *cache)
 {
         cel_time now = cel_ctx_now(ctx);
         int64_t half_ms = (cel_ctx_deadline(ctx).ns - now.ns) / CEL_NS_PER_MS / 2;
 
-        return is_good(cache, now) && half_ms < BRIDGE_TOKEN_FETCH_MS_MAX ? half_ms
-                                                                          : BRIDGE_TOKEN_FETCH_MS_MAX;
+        return is_good(cache, now) ? MIN(half_ms, BRIDGE_TOKEN_FETCH_MS_MAX) : INT64_MAX;
 }
 
-/* Under the mutex. */
+/* Under the mutex. A postponed login fails immediately, with the reason of the last failure. */
 static int fetch(cel_ctx *ctx, bridge_token_cache *cache, cel_http_client *http)
 {
         CEL_WITHIN_MS(ctx, fetch_ms_max(ctx, cache));
+        bridge_token_place *place = cache->place;
+        uint64_t secret_hash = hash_login_secret(cache);
+        cel_time now = cel_ctx_now(ctx);
         bridge_token *token;
-        int r = cache->fetch(ctx, cache->arg, http, cache->place->token, &token);
 
+        if (now.ns < place->backoff.until.ns && secret_hash == place->backoff.secret_hash) {
+                if (is_good(cache, now)) /* so that the secret is not read for every event */
+                        place->token->renew_at = cel_time_add_ms(now, 1000);
+                return CEL_EAUTH;
+        }
+        int r = cache->fetch(ctx, cache->arg, http, place->token, &token);
+
+        if (r == CEL_EREMOTE)
+                postpone_login(&place->backoff, secret_hash, cel_ctx_now(ctx));
         if (r >= 0)
                 note_success(ctx, cache, token);
         else if (r != CEL_ECANCELED && r != CEL_ENOMEM)

@@ -11,8 +11,8 @@
 #include <celadon/celadon.h>
 
 enum {
-        BRIDGE_TOKEN_BYTES_MAX = 8192, /* of the header's value; what servers take by default */
-        BRIDGE_TOKEN_FETCH_MS_MAX = 10 * 1000,
+        BRIDGE_TOKEN_BYTES_MAX = 8192,         /* of the header's value; what servers take by default */
+        BRIDGE_TOKEN_FETCH_MS_MAX = 10 * 1000, /* of a renewal while the old token is usable */
 };
 
 /* A token, whose value never changes; requests under way share it. */
@@ -38,7 +38,7 @@ void bridge_token_set_life(bridge_token *token, cel_time asked, int64_t life_ms,
 /* Get a token from where there are some, through `http`. `old` is what there was, or NULL; if that is still it, the answer
  * is a reference to it.
  * Waits:  for the issuer, the deadline or cancellation.
- * Errors: any; the text says what is wrong, without any secret. */
+ * Errors: CEL_EREMOTE: the issuer has denied the login; any other. The text says what is wrong, without any secret. */
 typedef int (*bridge_token_fetch_fn)(cel_ctx *ctx, void *arg, cel_http_client *http, bridge_token *old,
                                      bridge_token **ret_token);
 
@@ -47,6 +47,16 @@ typedef int (*bridge_token_fetch_fn)(cel_ctx *ctx, void *arg, cel_http_client *h
  * Waits, Errors: as cel_http_send(). */
 int bridge_token_ask(cel_ctx *ctx, cel_http_client *http, const char *url, const char *type,
                      const bridge_text *body, const char *authorization, cel_http_response **ret_response);
+
+/* The error of a bridge_token_fetch_fn for an issuer's response that has this status and no token. */
+int bridge_token_error_of_status(int status);
+
+/* Issuers lock a user after a few denied logins, so each denial postpones the next login. */
+typedef struct bridge_login_backoff {
+        unsigned denials; /* since the last successful login */
+        cel_time until;
+        uint64_t secret_hash; /* of the secret that was denied */
+} bridge_login_backoff;
 
 /* Where it is, for all routes whose credentials have the same key. */
 typedef struct bridge_token_place {
@@ -58,8 +68,9 @@ typedef struct bridge_token_place {
         bool fetching;       /* somebody does */
         bool failing;        /* the last fetch failed */
         uint64_t failures;   /* fetches that did, ever */
-        char why[256];       /* the last one did */
+        char why[480];       /* the last one did */
         bridge_token *token; /* owned; NULL: none yet */
+        bridge_login_backoff backoff;
 } bridge_token_place;
 
 /* A route's way to it. */
@@ -67,6 +78,8 @@ typedef struct bridge_token_cache {
         const char *name; /* borrowed; the route's, for the log */
         bridge_token_fetch_fn fetch;
         void *arg;                 /* borrowed; of `fetch` */
+        const char *login_secret;  /* borrowed; see secret.h; NULL: `fetch` does not log in */
+        const char *tls_remedy;    /* static; appended to a TLS error of `fetch`; may be NULL */
         bridge_token_place *place; /* a reference */
         bridge_token *refused;     /* a reference; the route's API does not take it; NULL: it took all */
 

@@ -196,19 +196,34 @@ TEST(who_fetches_may_be_cancelled_and_the_next_in_line_fetches_instead)
         world_fini(&w);
 }
 
-TEST(an_issuer_that_does_not_answer_is_given_up_after_ten_seconds)
+TEST(without_a_token_a_login_may_use_the_whole_time_of_the_attempt)
+{
+        world w;
+        wanting x = {.w = &w, .within_ms = 30000};
+
+        world_init(&w);
+        cel_event_clear(w.answers);
+        cel_task *task = fixture_spawn(&w.f, "wanting", want, &x);
+        fixture_advance_ms(&w.f, 29999);
+        CHECK_PENDING(task);
+        fixture_advance_ms(&w.f, 1);
+        CHECK_RESULT(task, CEL_EAUTH);
+        CHECK_STR(x.text, "no credentials: deadline passed");
+        world_fini(&w);
+}
+
+TEST(a_renewal_delays_a_usable_token_for_ten_seconds_at_most)
 {
         world w;
         wanting x = {.w = &w};
 
         world_init(&w);
+        check_token(&w, "Bearer 1");
         cel_event_clear(w.answers);
-        cel_task *task = fixture_spawn(&w.f, "wanting", want, &x);
-        fixture_advance_ms(&w.f, 9999);
-        CHECK_PENDING(task);
-        fixture_advance_ms(&w.f, 1);
-        CHECK_RESULT(task, CEL_EAUTH);
-        CHECK_STR(x.text, "no credentials: deadline passed");
+        fixture_advance_ms(&w.f, LIFE_MS * 4 / 5);
+        CHECK_PENDING(fixture_spawn(&w.f, "renewing", want, &x));
+        fixture_advance_ms(&w.f, 10000);
+        CHECK_STR(x.value, "Bearer 1");
         world_fini(&w);
 }
 

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
 enum { ENDPOINT_MS_MAX = 10 * 1000, URL_BYTES_MAX = 4096, APIS_AT_ONCE = 16 };
 
@@ -29,6 +30,20 @@ static void literal_part(const char *url, char part[URL_BYTES_MAX])
         snprintf(part, URL_BYTES_MAX, "%.*s", (int)n, url);
 }
 
+typedef struct api_name {
+        char text[300];
+} api_name;
+
+/* The API's name in a finding. A URL's path may hold a secret. */
+static api_name name_api(const char *url)
+{
+        api_name name = {"the endpoint in Keystone's catalog"};
+
+        if (*url != '/')
+                snprintf(name.text, sizeof(name.text), "%.*s", (int)bridge_origin_bytes(url), url);
+        return name;
+}
+
 /* Events would be answered likewise, and a redirect takes none. The rest of a URL that events fill in may lead to where it should. */
 static void tell_redirect(bridge_findings *f, const bridge_route_config *route, const char *url,
                           const cel_http_response *response)
@@ -37,9 +52,9 @@ static void tell_redirect(bridge_findings *f, const bridge_route_config *route, 
         bool is_whole = !strchr(route->to.url, '{'), is_far = bridge_follow_show(url, response, to);
 
         bridge_find(f, is_whole || is_far ? BRIDGE_WRONG : BRIDGE_RISK,
-                    "route \"%s\": %.*s redirects to %s (%d), and an event that is redirected is not "
+                    "route \"%s\": %s redirects to %s (%d), and an event that is redirected is not "
                     "delivered: set the route's URL to the redirect's target (curl -i shows it)",
-                    route->name, (int)bridge_origin_bytes(url), url, to, cel_http_response_status(response));
+                    route->name, name_api(url).text, to, cel_http_response_status(response));
 }
 
 /* So say nginx, Apache, Go and Tomcat to who speaks plain HTTP where they have TLS, each in other words. */
@@ -56,28 +71,27 @@ static void tell_answer(bridge_findings *f, const bridge_route_config *route, co
                         const cel_http_response *response)
 {
         enum { NOT_IMPLEMENTED = 501 }; /* so says who knows POST, and not OPTIONS */
-        int status = cel_http_response_status(response), n = (int)bridge_origin_bytes(url);
+        int status = cel_http_response_status(response);
         bridge_verdict verdict = bridge_verdict_of_status(&route->verdicts, status);
 
         if (status >= 300 && status < 400 && verdict.class != BRIDGE_OK)
                 tell_redirect(f, route, url, response);
         else if (wants_tls(url, response))
                 bridge_find(f, BRIDGE_WRONG,
-                            "route \"%s\": %.*s requires TLS on this port: begin its URL with https://",
-                            route->name, n, url);
+                            "route \"%s\": %s requires TLS on this port: begin its URL with https://",
+                            route->name, name_api(url).text);
         else if (verdict.class == BRIDGE_AUTH)
                 bridge_find(f, BRIDGE_WRONG,
-                            "route \"%s\": %.*s returned HTTP %d to OPTIONS: check the route's credentials",
-                            route->name, n, url, status);
+                            "route \"%s\": %s returned HTTP %d to OPTIONS: check the route's credentials",
+                            route->name, name_api(url).text, status);
         else if (status >= 500 && status != NOT_IMPLEMENTED)
                 bridge_find(
                         f, BRIDGE_RISK,
-                        "route \"%s\": %.*s returned HTTP %d to OPTIONS: check that the API behind this gateway is up",
-                        route->name, n, url, status);
+                        "route \"%s\": %s returned HTTP %d to OPTIONS: check that the API behind this gateway is up",
+                        route->name, name_api(url).text, status);
         else
-                bridge_find(f, BRIDGE_FINE,
-                            "route \"%s\": %.*s is reachable, and returned HTTP %d to OPTIONS", route->name,
-                            n, url, status);
+                bridge_find(f, BRIDGE_FINE, "route \"%s\": %s is reachable, and returned HTTP %d to OPTIONS",
+                            route->name, name_api(url).text, status);
 }
 
 /* Does the server return 200 for a path that cannot exist? Caddy does for a host that it has no site for. GET is used, because many
@@ -95,14 +109,17 @@ static bool accepts_any_path(cel_ctx *ctx, bridge_target *target, const char *ur
                cel_http_response_status(response) == 200;
 }
 
-static void look_at_api(cel_ctx *ctx, bridge_findings *f, const bridge_route_config *route, const char *url)
+static void look_at_api(cel_ctx *ctx, bridge_findings *f, const bridge_route_config *route, const char *url,
+                        bridge_commons *commons)
 {
         cel_auto(cel_http_response) *response = NULL;
         cel_auto(bridge_target) *target = NULL;
         cel_http_failure failure = {0};
         const char *unfollowed;
-        CEL_WITHIN_MS(ctx, ENDPOINT_MS_MAX);
-        int r = bridge_target_open(ctx, route, NULL, &target);
+        bool logs_in = route->to.auth.kind == BRIDGE_AUTH_OAUTH2 ||
+                       route->to.auth.kind == BRIDGE_AUTH_KEYSTONE;
+        CEL_WITHIN_MS(ctx, logs_in ? MAX(route->to.timeout_ms, ENDPOINT_MS_MAX) : ENDPOINT_MS_MAX);
+        int r = bridge_target_open(ctx, route, commons, &target);
 
         if (r >= 0)
                 r = bridge_target_send(
@@ -114,9 +131,9 @@ static void look_at_api(cel_ctx *ctx, bridge_findings *f, const bridge_route_con
             accepts_any_path(ctx, target, url))
                 bridge_find(
                         f, BRIDGE_RISK,
-                        "route \"%s\": %.*s also returns 200 for a made-up path, so events are acknowledged even "
+                        "route \"%s\": %s also returns 200 for a made-up path, so events are acknowledged even "
                         "if the URL is wrong: check the host and path, or define success with \"answer: {ok: …}\"",
-                        route->name, (int)bridge_origin_bytes(url), url);
+                        route->name, name_api(url).text);
         else if (r >= 0)
                 tell_answer(f, route, url, response);
         else if (r != CEL_ECANCELED)
@@ -130,6 +147,7 @@ typedef struct api_look {
         bridge_findings *findings;   /* borrowed */
         size_t next, told;           /* routes */
         cel_event *turn;             /* owned; one more has been told */
+        bridge_commons commons;      /* routes share a login, because a wrong password could lock the user */
 } api_look;
 
 typedef struct finding {
@@ -157,7 +175,7 @@ static int look_at_apis(cel_ctx *ctx, void *arg)
 
                 literal_part(look->config->routes[i]->to.url, url);
                 look_at_api(ctx, &(bridge_findings){.on_finding = keep, .arg = &found},
-                            look->config->routes[i], url);
+                            look->config->routes[i], url, &look->commons);
                 while (look->told < i && r >= 0)
                         r = cel_event_wait(ctx, look->turn);
                 if (*found.line) /* else it was canceled */

@@ -69,8 +69,14 @@ static int open_tokens(bridge_target *target, bridge_commons *commons)
 {
         const bridge_target_config *to = &target->route->to;
 
-        target->tokens = (bridge_token_cache){
-                .name = target->route->name, .fetch = bridge_auth_fetch, .arg = (void *)&to->auth};
+        target->tokens =
+                (bridge_token_cache){.name = target->route->name,
+                                     .fetch = bridge_auth_fetch,
+                                     .arg = (void *)&to->auth,
+                                     .login_secret = to->auth.kind == BRIDGE_AUTH_KEYSTONE
+                                                             ? bridge_keystone_secret(&to->auth.keystone)
+                                                             : to->auth.oauth2.client_secret,
+                                     .tls_remedy = bridge_connect_remedy(&to->connect, to->url, CEL_ETLS)};
         return bridge_token_cache_init(&target->tokens,
                                        commons && has_issuer(target) ? &commons->tokens : NULL, to->auth.key);
 }
@@ -185,9 +191,14 @@ static int send_authorized(cel_ctx *ctx, const sending *s)
 
         if (r >= 0)
                 r = send_with(ctx, s, token);
-        if (r < 0 || !needs_renewal(ctx, s->target, token, cel_http_response_status(*s->ret_response)) ||
-            !bridge_token_cache_replace(ctx, tokens, s->clients->issuer, token))
+        if (r < 0 || !needs_renewal(ctx, s->target, token, cel_http_response_status(*s->ret_response)))
                 return r;
+        if (!bridge_token_cache_replace(ctx, tokens, s->clients->issuer, token)) {
+                /* A new token might have helped, so a failed or postponed login must not cost the event an attempt. */
+                if (has_issuer(s->target) && tokens->place->failing)
+                        return cel_fail(ctx, CEL_EAUTH, "no credentials: %s", tokens->place->why);
+                return r;
+        }
         token = bridge_token_unref(token);
         *s->ret_response = cel_http_response_free(*s->ret_response);
         r = bridge_token_cache_get(ctx, tokens, s->clients->issuer, &token);
@@ -269,6 +280,16 @@ const char *bridge_target_credentials(const bridge_target *target)
 bool bridge_target_cannot_renew(const bridge_target *target)
 {
         return target->tokens.place && target->tokens.place->failing;
+}
+
+bool bridge_target_allow_login(bridge_target *target, cel_time now)
+{
+        bridge_token_place *place = target ? target->tokens.place : NULL;
+
+        if (!place || now.ns >= place->backoff.until.ns)
+                return false;
+        place->backoff.until = now;
+        return true;
 }
 
 void bridge_target_count_tokens(const bridge_target *target, uint64_t *ret_ok, uint64_t *ret_failed)

@@ -43,6 +43,9 @@ const char *bridge_target_credentials(const bridge_target *target);
 /* Did the last attempt to obtain credentials fail? */
 bool bridge_target_cannot_renew(const bridge_target *target);
 
+/* Let the next request log in, although the last login was denied. Returns whether a login was postponed. `target` may be NULL. */
+bool bridge_target_allow_login(bridge_target *target, cel_time now);
+
 /* How often a route has got other credentials, and how often it has not; the first ones count. */
 void bridge_target_count_tokens(const bridge_target *target, uint64_t *ret_ok, uint64_t *ret_failed);
 

@@ -217,6 +217,53 @@ TEST(without_a_token_nothing_is_sent)
         world_fini(&w);
 }
 
+/* The next login comes after exactly `ms`, and is denied. */
+static void check_login_after(world *w, int64_t ms)
+{
+        unsigned logins = w->tokens;
+
+        fixture_advance_ms(&w->f, ms - 1);
+        CHECK_INT(send_now(w), CEL_EAUTH);
+        CHECK_INT(w->tokens, logins);
+        fixture_advance_ms(&w->f, 1);
+        CHECK_INT(send_now(w), CEL_EAUTH);
+        CHECK_INT(w->tokens, logins + 1);
+}
+
+TEST(denied_logins_are_repeated_with_a_backoff)
+{
+        static const int64_t waits_ms[] = {2000, 8000, 30000, 60000, 60000};
+        world w;
+
+        world_init(&w, &oauth2);
+        w.token_status = 401;
+        CHECK_INT(send_now(&w), CEL_EAUTH);
+        for (size_t i = 0; i < sizeof(waits_ms) / sizeof(waits_ms[0]); i++)
+                check_login_after(&w, waits_ms[i]);
+        world_fini(&w);
+}
+
+TEST(a_changed_secret_ends_the_login_backoff_and_a_success_resets_it)
+{
+        world w;
+
+        world_init(&w, &oauth2);
+        w.token_status = 400;
+        CHECK_INT(send_now(&w), CEL_EAUTH);
+        w.token_status = 200;
+        w.good = "Bearer";
+        CHECK_INT(send_now(&w), CEL_EAUTH);
+        CHECK_STR(w.text, "no credentials: the token endpoint returned HTTP 400");
+        setenv("CELADON_TEST_TARGET", "rotated", 1);
+        CHECK_INT(send_now(&w), 0);
+
+        w.token_status = 400;
+        w.good = "nothing";
+        CHECK_INT(send_now(&w), CEL_EAUTH); /* the API's 401 would count as an attempt */
+        check_login_after(&w, 2000);
+        world_fini(&w);
+}
+
 TEST(a_header_that_is_refused_and_stays_the_same_is_not_sent_twice)
 {
         world w;

@@ -6,7 +6,7 @@ import base64
 import pytest
 
 from oracle import notification
-from parts import Admin, bridge_config, route
+from parts import Admin, bridge_config, poll, route, run_program
 from parts.issuer import Issuer, Keystone
 
 DEAD = 'celadon.dead.instances'
@@ -108,6 +108,48 @@ def test_while_there_is_no_token_nothing_is_sent_and_the_event_waits(bus, api, s
     assert not any('s3cret' in line.raw for line in bridge.log.items())
 
 
+def oauth2_at(issuer):
+    return {'oauth2': {'token_url': issuer.url, 'client_id': 'bridge', 'client_secret': 'env:PATH'}}
+
+
+def test_a_probe_or_a_reload_ends_the_wait_after_a_denied_login(bus, api, start_bridge):
+    """Without them, these logins would take minutes."""
+    with Issuer() as issuer:
+        issuer.status, issuer.error = 401, 'invalid_client'
+        config = bridge_config(bus.url(), auth_route(api.url, oauth2_at(issuer), max_attempts=1, max_age='1s'), admin={'listen': '127.0.0.1:0'})
+        bridge = start_bridge(config).ready()
+        admin = Admin(bridge)
+        bus.publish(notification())
+        assert 'client_auth: post' in bridge.wait_log('BRIDGE-AUTH-NOT-RENEWED').text
+        poll(lambda: admin.post('/routes/instances/probe') and len(issuer.requests) >= 7, 'logins after probes')
+        logins = len(issuer.requests)
+        poll(lambda: bridge.reload(config) and len(issuer.requests) >= logins + 4, 'logins after reloads')
+        issuer.status = 200
+        poll(lambda: admin.post('/routes/instances/probe') and len(api.answered) == 1, 'the delivery')
+        assert bridge.drain() == 0
+    assert bus.queue(DEAD).ready == 0
+
+
+def test_check_sends_a_wrong_secret_once_for_several_routes(api, tmp_path):
+    with Issuer() as issuer:
+        issuer.status = 401
+        routes = [auth_route(api.url, oauth2_at(issuer), name=name, pool=name) for name in 'abcdef']
+        (tmp_path / 'bridge.yaml').write_text(bridge_config('memory://', *routes))
+        assert run_program('bridge', 'check', '--online', tmp_path / 'bridge.yaml').stdout.count('returned HTTP 401') == 6
+        assert len(issuer.requests) == 1
+
+
+@pytest.mark.long
+def test_a_slow_login_may_use_the_timeout_of_the_route(bus, api, start_bridge):
+    with Issuer() as issuer:
+        issuer.delay_s = 11
+        bridge = start_bridge(bridge_config(bus.url(), route(api.url, to={'url': api.url, 'timeout': '1m', 'auth': oauth2_at(issuer)}))).ready()
+        bus.publish(notification())
+        assert f'{api.url} is reachable' in run_program('bridge', 'check', '--online', bridge.config_path).stdout
+        api.answered.first(lambda request: request.method == 'POST')
+        assert bridge.drain() == 0 and not bridge.lines('BRIDGE-AUTH-NOT-RENEWED')
+
+
 def test_keystone_gives_a_token_and_says_where_the_api_is(bus, api, start_bridge, tmp_path):
     """With a password and with an application credential. A refused token is replaced by one that Keystone issues anew."""
     (tmp_path / 'password').write_text(Keystone.password)
@@ -134,4 +176,5 @@ def test_keystone_gives_a_token_and_says_where_the_api_is(bus, api, start_bridge
         assert {request.headers['x-celadon-attempt'] for request in fresh} == {'1'}
         assert bridge.drain() == 0
         assert len(keystone.token_requests.wait_for(4)) == 4
+        assert "the endpoint in Keystone's catalog" in run_program('bridge', 'check', '--online', bridge.config_path).stdout
     assert bridge.lines('BRIDGE-ROUTE-OPEN') == []

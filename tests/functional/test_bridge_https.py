@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from oracle import notification
-from parts import Api, Certificates, bridge_config, program, route
+from parts import Api, Certificates, bridge_config, program, route, run_program
 
 DEAD = 'celadon.dead.instances'
 
@@ -97,3 +97,14 @@ def test_an_event_waits_until_the_api_shows_the_right_certificate(bus, api, star
     assert len(api.requests) == 1
     assert bus.queue('celadon')[:2] == (0, 0)
     assert bus.queue(DEAD).ready == 0
+
+
+def test_ssl_cert_file_is_not_trusted_for_an_api_or_an_issuer_and_the_error_has_the_remedy(api, tmp_path):
+    def check(**settings):
+        (tmp_path / 'bridge.yaml').write_text(bridge_config('memory://', route(api.https_url, to={'url': api.https_url, **settings})))
+        return run_program('bridge', 'check', '--online', tmp_path / 'bridge.yaml', environment={'SSL_CERT_FILE': str(api.certificates.ca)}).stdout
+
+    remedy = 'set ca_file: "{env:SSL_CERT_FILE}" in "tls"'
+    assert remedy in check()
+    assert remedy in check(auth={'oauth2': {'token_url': api.https_url, 'client_id': 'bridge', 'client_secret': 'env:SSL_CERT_FILE'}})
+    assert f'{api.https_url} is reachable' in check(tls={'ca_file': '{env:SSL_CERT_FILE}'})

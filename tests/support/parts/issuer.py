@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs
 
@@ -18,12 +19,14 @@ KEYSTONE = os.path.join(os.path.dirname(__file__), 'keystone_app.py')
 
 class Issuer:
     """An OAuth2 token endpoint: token-1, token-2, … Its requests are (headers, fields). `status` is what it answers; `life_s`
-    how long tokens live."""
+    how long tokens live; `delay_s` how long a login takes."""
 
     def __init__(self):
         self.requests = Feed('token requests')
         self.status = 200
         self.life_s = 3600
+        self.delay_s = 0
+        self.error = 'temporarily_unavailable'
         self._counting = threading.Lock()
         issuer = self
 
@@ -37,7 +40,8 @@ class Issuer:
                     issuer.requests.append((self.headers, fields))
                     status, number = issuer.status, len(issuer.requests)
                 answer = {'access_token': f'token-{number}', 'token_type': 'Bearer', 'expires_in': issuer.life_s}
-                body = json.dumps(answer if status == 200 else {'error': 'temporarily_unavailable'}).encode()
+                body = json.dumps(answer if status == 200 else {'error': issuer.error}).encode()
+                time.sleep(issuer.delay_s)
                 self.send_response(status)
                 self.send_header('Content-Type', 'application/json')
                 self.send_header('Content-Length', str(len(body)))
