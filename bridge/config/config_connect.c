@@ -46,6 +46,14 @@ const bridge_schema_section bridge_tls_section = BRIDGE_SECTION("in \"tls\"", tl
 
 static bool check_proxy_url(bridge_decoder *d, const bridge_schema_field *field, const bridge_yaml_node *node)
 {
+        if (strchr(node->text, '@')) {
+                bridge_report_node(
+                        d->report, node,
+                        "\"%s\" must not contain a user name or password, which would appear in logs; "
+                        "set \"auth: {basic: {username: NAME, password: file:PATH}}\" in \"proxy\"",
+                        field->key);
+                return false;
+        }
         if (!bridge_check_origin(d, field, node))
                 return false;
         if (strncasecmp(node->text, "http://", 7) == 0)

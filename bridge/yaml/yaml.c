@@ -30,6 +30,11 @@ typedef struct builder {
         size_t text_bytes;
         size_t nodes_n;
         anchor *anchors; /* owned; the last one first, which counts if several have one name */
+        struct {
+                unsigned line; /* the last line that was searched for a comment */
+                size_t end;    /* the offset behind that line */
+                bool is_intended;
+        } searched;
 } builder;
 
 const char *bridge_yaml_kind_name(bridge_yaml_kind kind)
@@ -198,6 +203,21 @@ static int check_depth(builder *b, yaml_mark_t mark, unsigned depth)
                        : refuse_at(b, mark, "values are nested more than 16 levels deep");
 }
 
+/* libyaml drops comments, so the text is searched. Nodes come in the order of their lines. */
+static bool is_intended(builder *b, unsigned line)
+{
+        for (; b->searched.line < line; b->searched.line++) {
+                size_t left = b->text_bytes - b->searched.end;
+                const char *start = b->text + b->searched.end, *newline = memchr(start, '\n', left);
+                size_t n = newline ? (size_t)(newline - start) + 1 : left;
+
+                b->searched.is_intended =
+                        memmem(start, n, BRIDGE_YAML_INTENDED, strlen(BRIDGE_YAML_INTENDED));
+                b->searched.end += n;
+        }
+        return b->searched.is_intended;
+}
+
 static int new_node(builder *b, const yaml_event_t *event, bridge_yaml_kind kind, bridge_yaml_node **ret_node)
 {
         bridge_yaml_node *node;
@@ -214,6 +234,7 @@ static int new_node(builder *b, const yaml_event_t *event, bridge_yaml_kind kind
                 return CEL_ENOMEM;
         node->kind = kind;
         node->line = (unsigned)event->start_mark.line + 1;
+        node->is_intended = is_intended(b, node->line);
         node->column = (unsigned)event->start_mark.column + 1;
         *ret_node = node;
         return 0;
@@ -236,6 +257,7 @@ static int copy_node(builder *b, yaml_mark_t mark, const bridge_yaml_node *from,
         if (!copy)
                 return CEL_ENOMEM;
         copy->kind = from->kind;
+        copy->is_intended = from->is_intended;
         copy->line = from->line;
         copy->column = from->column;
         copy->is_plain = from->is_plain;

@@ -21,6 +21,8 @@ enum {
                 1000000, /* 100 for each of 10,000 routes; they take some 100 MiB while the file is read */
 };
 
+#define BRIDGE_YAML_INTENDED "# intended" /* a comment that confirms unusual values */
+
 typedef enum bridge_yaml_kind { BRIDGE_YAML_TEXT, BRIDGE_YAML_LIST, BRIDGE_YAML_MAP } bridge_yaml_kind;
 
 typedef struct bridge_yaml_node bridge_yaml_node;
@@ -30,8 +32,9 @@ struct bridge_yaml_node {
         unsigned line; /* counted from 1, as column, which counts characters */
         unsigned column;
 
-        char *text;    /* owned; TEXT only: NUL-terminated, without a NUL inside */
-        bool is_plain; /* TEXT only: without quotes */
+        char *text;       /* owned; TEXT only: NUL-terminated, without a NUL inside */
+        bool is_plain;    /* TEXT only: without quotes */
+        bool is_intended; /* the node's line has BRIDGE_YAML_INTENDED */
 
         bridge_yaml_node *first; /* owned; LIST and MAP: the children, in the order of the file */
         size_t children_n;

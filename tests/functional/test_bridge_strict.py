@@ -78,6 +78,13 @@ def test_the_defaults_take_effect_and_merge_with_the_status_map(tmp_path):
     assert 'a dead letter' in explain(tmp_path, strict(order_key='{json:/bank}/{json:/account}'))
 
 
+def test_a_body_that_is_not_json_is_not_reported_as_a_missing_key(bus, api, start_bridge):
+    bridge = start_bridge(strict(bus.url(), api.url), services=False).ready()
+    bus.publish('plain text', exchange='', key='payments')
+    line = bridge.wait_log('BRIDGE-DEAD-LETTER').text
+    assert 'reason=unprocessable' in line and '{json:/account} needs a JSON body' in line
+
+
 def test_check_explains_what_strict_requires(tmp_path):
     def check(**settings):
         (tmp_path / 'bridge.yaml').write_text(strict(**settings))
