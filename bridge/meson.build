@@ -1,5 +1,5 @@
-# The bridge sees public headers only. Its files include each other as "bridge/folder/x.h"; its folder is no include directory, so
-# that <yaml.h> stays libyaml's.
+# The bridge uses the library's public headers, and the private headers that tools/layers.txt allows. Its files include each other as
+# "bridge/folder/x.h". Its folder is not an include directory, so that <yaml.h> stays libyaml's.
 
 bridge_sources = files('bridge.c', 'reload.c')
 
