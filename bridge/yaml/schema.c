@@ -532,7 +532,8 @@ static bool check_item(bridge_decoder *d, const bridge_schema_field *field, cons
                                    field->key);
                 return false;
         }
-        return check_text_bytes(d, field->key, item, TEXT_BYTES_DEFAULT) &&
+        return ((field->allows_empty && !*item->text) ||
+                check_text_bytes(d, field->key, item, TEXT_BYTES_DEFAULT)) &&
                (!field->check || field->check(d, field, item)) &&
                (!list || !is_repeated(d, field, list, item));
 }

@@ -79,6 +79,7 @@ struct bridge_schema_field {
         bridge_read_fn read;
         size_t offset; /* of the target in the section's struct */
         bool required;
+        bool allows_empty;        /* lists: an item may be "" */
         const char *unless;       /* not required beside this key; NULL: always */
         const char *const *words; /* of which one is to be written; ends with NULL */
         int64_t min;              /* numbers; in their target's unit; words: what the first one is */

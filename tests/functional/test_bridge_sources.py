@@ -129,6 +129,25 @@ def test_a_binding_has_a_durable_queue_for_its_keys(bus, api, start_bridge):
     declare(bus, 'mine', **{'x-queue-type': 'quorum', 'x-delivery-limit': 10 ** 9})
 
 
+@pytest.mark.parametrize('kind', ['direct', 'topic', 'fanout'])
+def test_a_binding_can_have_the_empty_key(bus, api, start_bridge, kind):
+    source = {'binding': {'exchange': f'amq.{kind}', 'keys': [''], 'queue': 'mine'}}
+    bridge = start_bridge(bridge_config(bus.url(), {**plain(api, source), 'concurrency': 1})).ready()
+    bus.publish(b'other', exchange=f'amq.{kind}', key='other')
+    assert run_program('bridge', 'send', bridge.config_path, '{}').returncode == 0
+
+    api.requests.first(lambda request: request.body == b'{}')
+    assert bridge.drain() == 0 and not bridge.lines('BRIDGE-CONFIG')
+    assert len(api.requests) == (2 if kind == 'fanout' else 1)
+
+
+def test_a_binding_key_cannot_be_empty_by_accident(tmp_path, api):
+    for keys, error in (['{env:KEY}'], 'set the variable'), ([None], 'has no value'), (['', ''], 'twice'):
+        (tmp_path / 'bridge.yaml').write_text(bridge_config('memory://', plain(api, {'binding': {'exchange': 'e', 'keys': keys, 'queue': 'q'}})))
+        done = run_program('bridge', 'check', tmp_path / 'bridge.yaml', environment={'KEY': ''})
+        assert done.returncode == 78 and error in done.stdout + done.stderr
+
+
 def test_a_queue_that_is_deleted_and_made_again_is_consumed_again(bus, api, start_bridge):
     """The bridge waits for a queue that is somebody else's; it neither ends nor makes it."""
     declare(bus, 'jobs')
