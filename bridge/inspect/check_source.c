@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * doctor's checks of a source queue in RabbitMQ: its consumers, its lifetime and its bindings. */
+ * doctor's checks of a source queue in RabbitMQ: its consumers, its lifetime, its bindings and their exchanges. */
 #include "bridge/inspect/look.h"
 #include "bridge/inspect/queue_settings.h"
+#include "bridge/inspect/traps.h"
 #include "bridge/route/needs.h"
 #include "bridge/route/source_checks.h"
 #include "bridge/text/json.h"
 
+#include <stdio.h>
 #include <string.h>
 
 static void name_active_consumer(const bridge_looking *l, const char *name, const json_t *queue)
@@ -89,6 +91,73 @@ void bridge_look_at_bindings(const bridge_looking *l)
                         bridge_judge_binding(l->findings, use.route, l->config->transport,
                                              use.route->from.exchange,
                                              bridge_json_member(binding, "routing_key"));
+        }
+}
+
+static bool is_transient_exchange(const json_t *exchange)
+{
+        return json_is_false(json_object_get(exchange, "durable"));
+}
+
+bridge_exchange *bridge_look_up_exchange(bridge_looking *l, const char *name)
+{
+        bridge_exchange *exchange = bridge_exchange_hold(&l->exchanges, name);
+        const json_t *reported = json_object_get(l->view.exchanges_named, name);
+
+        if (exchange && reported) {
+                exchange->facts.state = BRIDGE_EXCHANGE_EXISTS;
+                exchange->facts.durability = is_transient_exchange(reported) ? BRIDGE_TRANSIENT
+                                                                             : BRIDGE_DURABLE;
+                snprintf(exchange->facts.type, sizeof(exchange->facts.type), "%s",
+                         bridge_json_member(reported, "type"));
+        }
+        return exchange;
+}
+
+static void report_transient_exchange(const bridge_looking *l, const char *name)
+{
+        if (!bridge_is_version_at_least(l->view.version, 4, 3))
+                bridge_find(
+                        l->findings, BRIDGE_RISK,
+                        "exchange \"%s\" is transient: before RabbitMQ 4.3, a broker restart can delete the exchange with its bindings, and confirmed events are lost until the queue is bound again; "
+                        "have the exchange's owner declare it durable (in oslo.messaging services, set amqp_durable_queues or rabbit_quorum_queue)",
+                        name);
+}
+
+/* Only pools and from.binding count, because notifiers bind the shared queues themselves before they publish. */
+static void judge_source_exchange(const bridge_looking *l, const bridge_source_config *from)
+{
+        const bridge_exchange *exchange =
+                bridge_dedicated_queue(from) ? bridge_names_get(&l->exchanges.by_name, from->exchange) : NULL;
+
+        if (!exchange || exchange->facts.state != BRIDGE_EXCHANGE_EXISTS)
+                return;
+        if (!*exchange->facts.type && from->kind == BRIDGE_FROM_BINDING)
+                bridge_find(l->findings, BRIDGE_UNSEEN,
+                            "exchange \"%s\": whether its type fits the binding keys: add --management",
+                            exchange->name);
+        if (exchange->facts.durability == BRIDGE_DURABILITY_UNSEEN)
+                bridge_find(l->findings, BRIDGE_UNSEEN,
+                            "exchange \"%s\": whether it is durable: add --management", exchange->name);
+        else if (exchange->facts.durability == BRIDGE_TRANSIENT)
+                report_transient_exchange(l, exchange->name);
+}
+
+void bridge_look_at_exchanges(const bridge_looking *l)
+{
+        for (size_t i = 0; l->config && i < l->config->routes_n; i++)
+                judge_source_exchange(l, &l->config->routes[i]->from);
+
+        /* Only the management API knows the exchanges behind from.queue. */
+        for (size_t i = 0; i < json_array_size(l->view.bindings); i++) {
+                const json_t *binding = json_array_get(l->view.bindings, i);
+                const char *exchange = bridge_json_member(binding, "source");
+                bridge_queue_use use = bridge_uses_find(&l->uses, bridge_json_member(binding, "destination"));
+
+                if (use.consumed && bridge_source_kinds[use.route->from.kind].is_foreign &&
+                    strcmp(bridge_json_member(binding, "destination_type"), "queue") == 0 &&
+                    is_transient_exchange(json_object_get(l->view.exchanges_named, exchange)))
+                        report_transient_exchange(l, exchange);
         }
 }
 

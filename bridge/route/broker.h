@@ -7,6 +7,7 @@
 
 #include "bridge/config/config.h"
 #include "bridge/config/uses.h"
+#include "bridge/route/exchange.h"
 
 #include "bridge/text/names.h"
 
@@ -56,6 +57,7 @@ typedef struct bridge_broker {
 
         struct bridge_due *due; /* owned; see due_queue.h. NULL until a route uses the broker */
 
+        bridge_exchanges exchanges; /* that its inlets hold */
         bridge_type_probes probes;
         bridge_expiry expiry; /* of dead letters */
         bool is_rabbit;       /* other transports have no connections, and need only one link */

@@ -1,5 +1,5 @@
 bridge_sources += files('admission.c', 'attempt.c', 'batch.c', 'blocking.c', 'broker.c', 'consumer_control.c', 'dead_letter.c',
-                        'delivery.c', 'divert.c', 'due_queue.c', 'feedback.c', 'history_store.c', 'isolation.c', 'journal.c', 'message_properties.c',
+                        'delivery.c', 'divert.c', 'due_queue.c', 'exchange.c', 'feedback.c', 'history_store.c', 'isolation.c', 'journal.c', 'message_properties.c',
                         'meter.c', 'needs.c', 'order.c', 'park.c', 'prefetch.c', 'queue_type.c', 'reading.c', 'request_memory.c', 'response_queue.c',
                         'retry.c', 'self_limits.c', 'settle.c', 'source.c', 'source_checks.c', 'stall.c', 'waiting.c')
 unit_tests += files('admission_test.c', 'attempt_test.c', 'batch_test.c', 'blocking_test.c', 'broker_test.c', 'circuit_test.c', 'dead_letter_test.c',

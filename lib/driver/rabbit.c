@@ -605,12 +605,12 @@ static void rabbit_delete_queue(void *arg, const char *queue)
 
 static bool rabbit_consumes(void *arg)
 {
-        const subscription *s = arg;
+        subscription *s = arg;
 
         for (unsigned i = 0; i < s->channels_n; i++)
                 if (!cel__amqp_channel_is_settled(s->channels[i].channel))
                         return false;
-        return true;
+        return !rabbit_lacks_binding(&s->bindings);
 }
 
 static void rabbit_doubt(void *arg)

@@ -112,6 +112,9 @@ int rabbit_bind_later(cel_ctx *ctx, rabbit *bus, cel__list *owner, const cel_que
 
 void rabbit_bind_again(rabbit *bus, cel__list *owner, const char *queue, bool survived);
 
+/* Does one of the owner's queues lack its binding to an exchange that must exist (`exchange_passive`)? */
+bool rabbit_lacks_binding(cel__list *owner);
+
 /* Bind it no more; NULL: nothing of this owner's. What is bound stays so. Never waits. */
 void rabbit_unbind(rabbit *bus, cel__list *owner, const cel_queue *queue);
 

@@ -13,7 +13,10 @@
  * broker restart that gap is avoidable: an exchange that vanished was transient, so it is redeclared
  * immediately with the same properties. There are two exceptions. The broker may have lost all its data,
  * including durable queues. Or the broker has a new version, which may make the service declare its
- * exchange differently. */
+ * exchange differently.
+ *
+ * A *passive* binding (`exchange_passive`) is to an exchange of any type that must exist. That exchange is
+ * never redeclared. While the binding is missing, it is reported like a queue that could not be restored. */
 #include "base/broker_error.h"
 #include "driver/rabbit.h"
 #include "rt/ctx.h"
@@ -33,6 +36,7 @@ enum {
         LATE_LOOK_MS = 10000,
         UPKEEP_MS_EACH = 100, /* per binding: a binding can be deleted, and RabbitMQ 4.3 is slow to check
                                * one */
+        PASSIVE_UPKEEP_MS_EACH = 44, /* a deletion among a thousand bindings is noticed within a minute */
 };
 
 /* The number of bindings in all transports of the process. */
@@ -45,7 +49,7 @@ struct rabbit_binding {
         cel__list of_owner; /* in its owner's list */
         unsigned refs;      /* one for the lists, and one per request in progress */
         bool bound, survived;
-        bool of_any_type; /* the exchange's type is unknown, so it cannot be redeclared */
+        bool passive;
         bool fanout;
         int refused; /* the broker's last error, already logged; 0: none */
         /* The broker's version at the last successful bind; "": never bound. */
@@ -77,7 +81,7 @@ static rabbit_binding *binding_new(const cel_queue *queue)
                 return NULL;
         atomic_fetch_add(&bindings_n, 1);
         b->refs = 1;
-        b->of_any_type = queue->exchange_passive;
+        b->passive = queue->exchange_passive;
         b->fanout = queue->fanout;
         b->queue = strdup(queue->name);
         b->exchange = strdup(queue->exchange);
@@ -141,7 +145,7 @@ static bool is_to_be_restored(cel_ctx *ctx, rabbit *bus, const rabbit_binding *b
         bool refuses;
 
         cel__amqp_get_version(bus->consuming, version);
-        if (!b->survived || b->of_any_type || !*b->version || strcmp(version, b->version) != 0)
+        if (!b->survived || b->passive || !*b->version || strcmp(version, b->version) != 0)
                 return false;
         bus->tried_transient = false;
         if (rabbit_refuses_transient(ctx, bus, &refuses) < 0 || bus->closed)
@@ -195,26 +199,49 @@ static void tell_awaited(const rabbit_binding *b)
                 b->exchange, b->queue);
 }
 
-/* The exchange is missing, and so are all its bindings. Postpone all of them until the next poll. */
-static void await_exchange(cel_ctx *ctx, rabbit *bus, const char *exchange)
+/* Does a binding of `queue` wait for this exchange? With a NULL `queue`, any binding counts. */
+static bool is_awaited(const rabbit *bus, const char *exchange, const char *queue)
 {
+        if (bus->awaiting_n == 0)
+                return false;
+        cel__list_for_each (node, &bus->bindings) {
+                const rabbit_binding *b = cel__container(node, rabbit_binding, node);
+
+                if (b->since.ns != 0 && strcmp(b->exchange, exchange) == 0 &&
+                    (!queue || strcmp(b->queue, queue) == 0))
+                        return true;
+        }
+        return false;
+}
+
+/* The exchange of `tried` is missing, and so are all its bindings. Postpone all of them until the next poll. */
+static void await_exchange(cel_ctx *ctx, rabbit *bus, const rabbit_binding *tried)
+{
+        const char *exchange = tried->exchange;
         cel_time now = cel_ctx_now(ctx);
         bool told = false;
 
         cel__list_for_each (node, &bus->bindings) {
                 rabbit_binding *b = cel__container(node, rabbit_binding, node);
 
-                told |= b->since.ns != 0 && strcmp(b->exchange, exchange) == 0;
+                told |= !b->passive && b->since.ns != 0 && strcmp(b->exchange, exchange) == 0;
         }
         cel__list_for_each (node, &bus->bindings) {
                 rabbit_binding *b = cel__container(node, rabbit_binding, node);
 
                 if (b->due.ns == CEL_TIME_NEVER.ns || strcmp(b->exchange, exchange) != 0)
                         continue;
+                if (tried->passive && !b->passive && b->due.ns == 0)
+                        continue; /* its own attempt may restore the exchange */
                 b->bound = false;
-                if (!told)
+                if (b->passive && b->since.ns == 0 && !is_awaited(bus, exchange, b->queue))
+                        cel_warn(
+                                NULL, "TRANSPORT-NOT-RESTORED",
+                                "queue \"%s\": no exchange \"%s\": the queue misses messages until the exchange's owner has declared the exchange; trying again",
+                                b->queue, exchange);
+                if (!b->passive && !told)
                         tell_awaited(b);
-                told = true;
+                told |= !b->passive;
                 if (b->since.ns == 0)
                         set_awaiting(bus, b, now);
                 b->due = cel_time_add_ms(now, now.ns - b->since.ns < HURRY_MS * CEL_NS_PER_MS ? LOOK_MS
@@ -235,34 +262,25 @@ static void note_exchange(const rabbit *bus, const char *exchange)
         }
 }
 
-/* Does a binding of `queue` wait for this exchange? With a NULL `queue`, any binding counts. */
-static bool is_awaited(const rabbit *bus, const char *exchange, const char *queue)
-{
-        if (bus->awaiting_n == 0)
-                return false;
-        cel__list_for_each (node, &bus->bindings) {
-                const rabbit_binding *b = cel__container(node, rabbit_binding, node);
-
-                if (b->since.ns != 0 && strcmp(b->exchange, exchange) == 0 &&
-                    (!queue || strcmp(b->queue, queue) == 0))
-                        return true;
-        }
-        return false;
-}
-
 static void note_bound(cel_ctx *ctx, rabbit *bus, rabbit_binding *b)
 {
         bool awaited = b->since.ns != 0;
 
         set_awaiting(bus, b, (cel_time){0});
-        if (awaited && !is_awaited(bus, b->exchange, b->queue)) /* the queue's last missing key */
+        bool is_found = awaited && !is_awaited(bus, b->exchange, b->queue); /* the queue's last missing key */
+
+        if (b->passive && (is_found || b->refused))
+                cel_info(NULL, "TRANSPORT-RESTORED", "queue \"%s\" is restored", b->queue);
+        else if (is_found)
                 cel_info(NULL, "TRANSPORT-EXCHANGE-FOUND",
                          "exchange \"%s\" exists now: queue \"%s\" is bound to it", b->exchange, b->queue);
         b->refused = 0;
         if (b->bound) {
                 b->survived = false; /* if the exchange vanishes now, it was deleted on purpose */
-                b->due = cel_time_add_ms(cel_ctx_now(ctx),
-                                         cel__amqp_upkeep_ms(atomic_load(&bindings_n), UPKEEP_MS_EACH));
+                b->due = cel_time_add_ms(
+                        cel_ctx_now(ctx),
+                        cel__amqp_upkeep_ms(atomic_load(&bindings_n),
+                                            b->passive ? PASSIVE_UPKEEP_MS_EACH : UPKEEP_MS_EACH));
         }
         cel__amqp_get_version(bus->consuming, b->version);
         note_exchange(bus, b->exchange);
@@ -270,16 +288,19 @@ static void note_bound(cel_ctx *ctx, rabbit *bus, rabbit_binding *b)
 
 static void note_unbound(cel_ctx *ctx, rabbit *bus, rabbit_binding *b, int r, bool no_exchange)
 {
-        bool refused = r != CEL_ENOTFOUND && r != CEL_ECLOSED && r != CEL_ECANCELED;
+        bool awaits_queue = r == CEL_ENOTFOUND && !no_exchange && !b->passive;
+        bool refused = !no_exchange && !awaits_queue && r != CEL_ECLOSED && r != CEL_ECANCELED;
 
         b->bound = false;
         b->due = cel_time_add_ms(cel_ctx_now(ctx), refused ? LATE_LOOK_MS : LOOK_MS);
         if (no_exchange)
-                await_exchange(ctx, bus, b->exchange);
-        else if (r == CEL_ENOTFOUND)
+                await_exchange(ctx, bus, b);
+        else if (awaits_queue)
                 b->due = CEL_TIME_NEVER;
-        if (refused && b->refused != r)
+        if (refused && b->refused != r && !b->passive)
                 cel_warn(NULL, "TRANSPORT-NOT-BOUND", "%s; trying again", cel_ctx_error_text(ctx, r));
+        else if (refused && b->refused != r && *b->version) /* the caller reports a failed first attempt */
+                cel_warn(NULL, "TRANSPORT-NOT-RESTORED", "%s; trying again", cel_ctx_error_text(ctx, r));
         b->refused = refused ? r : 0;
 }
 
@@ -397,6 +418,18 @@ void rabbit_bind_again(rabbit *bus, cel__list *owner, const char *queue, bool su
                 rouse(bus, (cel_time){0});
 }
 
+bool rabbit_lacks_binding(cel__list *owner)
+{
+        cel__list_for_each (node, owner) {
+                const rabbit_binding *b = cel__container(node, rabbit_binding, of_owner);
+
+                /* `bound` alone is also true during an attempt. */
+                if (b->passive && (!b->bound || b->due.ns == 0 || b->since.ns != 0 || b->refused))
+                        return true;
+        }
+        return false;
+}
+
 /* Add a binding, replacing an identical earlier binding. Returns NULL if out of memory. */
 static rabbit_binding *add(rabbit *bus, cel__list *owner, const cel_queue *queue)
 {
@@ -421,7 +454,8 @@ int rabbit_bind_later(cel_ctx *ctx, rabbit *bus, cel__list *owner, const cel_que
 
 int rabbit_bind(cel_ctx *ctx, rabbit *bus, cel__list *owner, const cel_queue *queue)
 {
-        bool awaited = is_awaited(bus, queue->exchange, NULL); /* known to be missing */
+        bool awaited = !queue->exchange_passive &&
+                       is_awaited(bus, queue->exchange, NULL); /* known to be missing */
         rabbit_binding *b = add(bus, owner, queue);
         int r = 0;
 

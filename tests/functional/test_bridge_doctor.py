@@ -3,9 +3,9 @@
 
 import pytest
 
-from parts import process
+from parts import declared, process, releases
 from parts.certs import Certificates
-from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report
+from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report, binding, count_broker_errors
 
 pytestmark = pytest.mark.brokers
 
@@ -50,3 +50,61 @@ def test_the_management_api_is_verified_with_the_ca_of_the_broker(bus, https_man
     for report in doctor(bus.url()), doctor(bus.url(ssl_ca_file=Certificates(str(tmp_path)).ca)):
         assert report.wrong.endswith("ssl_ca_file of the broker's URL")
     assert 'certificate' in doctor(bus.tls_url(), https_management.replace('localhost', '127.0.0.1')).wrong
+
+
+# --- Exchanges ------------------------------------------------------------------------------------
+
+POOL = {'from': {'notifications': {'exchange': 'shop', 'pool': 'orders'}}}
+TRANSIENT = 'exchange "shop" is transient'
+
+
+@pytest.mark.parametrize('durable, auto_delete', [(False, False), (True, True), (True, False)])
+@pytest.mark.parametrize('source', [POOL, binding(declare_exchange=True)], ids=['pool', 'binding'])
+def test_a_user_who_may_configure_a_topic_exchange_learns_its_durability_and_changes_nothing(bus, api, source, durable, auto_delete):
+    site = Diagnosed(bus, api.url, source)
+    assert TRANSIENT not in site.check_online().risk and not bus.exchanges()
+    site.declare_exchange(durable=durable, auto_delete=auto_delete)
+    before = declared(bus)[1]
+    for report in site.check_online(), site.doctor(management=False):
+        assert (TRANSIENT in report.risk) == (not before['shop'][1]) and 'exchange "shop"' not in report.unseen
+    assert declared(bus)[1] == before
+
+
+@pytest.mark.parametrize('kind, finding', [('direct', 'is not a wildcard'), ('fanout', 'remove "keys"'), ('headers', 'every message')])
+def test_without_the_configure_permission_an_exchange_is_unseen_or_read_from_the_management_api(bus, api, kind, finding):
+    site = Diagnosed(bus, api.url, binding(keys=['order.*']))
+    site.declare_exchange(kind, durable=False)
+    report = site.check_online()
+    assert 'whether its type fits' in report.unseen and 'whether it is durable' in report.unseen and 'shop' not in report.problems
+    for report in site.check_online(management=True), site.doctor():
+        assert finding in report.problems and 'shop' not in report.unseen
+        assert (TRANSIENT in report.risk) == (bus.broker.version != releases.NEWEST)
+
+
+@pytest.mark.parametrize('durable', [False, True])
+def test_a_transient_exchange_behind_from_queue_is_reported(bus, durable):
+    site = Diagnosed(bus)
+    site.declare()
+    site.declare_exchange(durable=durable)
+    with bus.channel() as channel:
+        channel.queue_bind('orders', 'shop', '#')
+    assert (TRANSIENT in site.doctor().risk) == (not durable and bus.broker.version != releases.NEWEST)
+
+
+def test_the_routes_of_an_exchange_share_one_probe(bus, api, start_bridge):
+    site = Diagnosed(bus, api.url, *(binding(f'orders-{number}') for number in range(10)))
+    site.declare_exchange()
+    assert site.check_online().wrong == ''
+    assert count_broker_errors(bus, "access to exchange 'shop'") == 1
+    start_bridge(site.config, services=False).ready()
+    assert count_broker_errors(bus, "access to exchange 'shop'") == 2
+
+
+def test_a_reload_probes_a_replaced_exchange_again(bus, api, start_bridge):
+    site = Diagnosed(bus, api.url, binding(keys=['paid'], declare_exchange=True))
+    site.declare_exchange()
+    bridge = start_bridge(site.config, services=False).ready()
+    bus.delete_exchange('shop')
+    site.declare_exchange('fanout')
+    bridge.reload(site.config.replace('paid', 'sent'))
+    assert 'is a fanout exchange' in bridge.wait_log('BRIDGE-CONFIG').text

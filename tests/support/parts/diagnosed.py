@@ -5,15 +5,30 @@ import functools
 import itertools
 import json
 import pathlib
+import uuid
 
 from . import process
 from .bridge import bridge_config, run_program
-from .production import manual_permissions
+from .definitions import printed_definitions
 from .rabbitmq import PASSWORD
+from .waiting import poll
 
 QUORUM = {'x-queue-type': 'quorum', 'x-delivery-limit': 10**9}
 SINGLE = {'x-single-active-consumer': True}
 ORDERED = {'order': 'queue'}
+
+
+def binding(queue='orders', **settings):
+    """The settings of a route that binds this queue to the exchange `shop`."""
+    return {'name': queue, 'from': {'binding': {'exchange': 'shop', 'queue': queue, **settings}}}
+
+
+def count_broker_errors(bus, text):
+    """How often the broker has logged `text` for this virtual host. RabbitMQ writes its log with a delay, so this waits for a marker."""
+    marker = uuid.uuid4().hex
+    bus.broker.evaluate(f'logger:error("{marker}")')
+    poll(lambda: marker in bus.broker.log(), "the broker's log")
+    return bus.broker.log().count(f"{text} in vhost '{bus.name}'")
 
 
 class Report:
@@ -35,10 +50,13 @@ class Diagnosed:
     def __init__(self, bus, api_url='http://127.0.0.1:1', *routes):
         self.bus = bus
         self.routes = [{'name': 'orders', 'from': {'queue': 'orders'}, 'to': {'url': api_url, 'timeout': '20s'}, **route} for route in routes or [{}]]
-        self.permissions = manual_permissions(self.routes)
-        self.user = self._add_user(self.permissions)
+        self.user = self._add_user()
         self.path = pathlib.Path(process.make_folder(), 'bridge.yaml')
-        self.write_config(f'rabbit://{self.user}:{PASSWORD}@127.0.0.1:{bus.broker.port}/{bus.name}')
+        self.url = f'rabbit://{self.user}:{PASSWORD}@127.0.0.1:{bus.broker.port}/{bus.name}'
+        self.write_config(self.url)
+        granted, = printed_definitions(self.config, '--user', self.user)['permissions']
+        self.permissions = [granted['configure'], granted['write'], granted['read']]
+        self.set_permissions(self.user, self.permissions)
 
     def write_config(self, transport):
         self.config = bridge_config(transport, *self.routes, park={'ladder': ['1m']}, admin={'listen': '127.0.0.1:0'})
@@ -53,7 +71,7 @@ class Diagnosed:
 
     @functools.cached_property
     def monitoring_user(self):
-        user = self._add_user(['^$'] * 3)
+        user = self._add_user()
         self.set_tags(user, 'monitoring')
         return user
 
@@ -74,8 +92,8 @@ class Diagnosed:
     def _management_flag(self, is_wanted):
         return ['--management', self.bus.broker.start_management().replace('//', f'//{self.monitoring_user}:{PASSWORD}@')] if is_wanted else []
 
-    def _add_user(self, permissions):
+    def _add_user(self):
         user = f'diagnosed-{next(self._users)}'
         self.bus.broker.change(f'rabbit_auth_backend_internal:add_user(<<"{user}">>, <<"{PASSWORD}">>, <<"test">>)')
-        self.set_permissions(user, permissions)
+        self.set_permissions(user, ['^$'] * 3)
         return user
