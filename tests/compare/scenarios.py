@@ -1,0 +1,266 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The scenarios of `make compare`. They use only settings and functions that Celadon has had since 0.6.
+
+A scenario stays within the documented guarantees, so that a correct build has the same outcomes in every run."""
+
+import json
+import statistics
+
+from parts import Admin, poll
+from parts.ledger import Casts
+
+SCENARIOS = {}
+
+
+def scenario(function):
+    SCENARIOS[function.__name__.replace('_', '-')] = function
+    return function
+
+
+def texts(*sizes_kb):
+    return ['x' * 1000 * size for size in sizes_kb]
+
+
+def deliver_backlog(trial, config):
+    """The API responds only after the bridge has filled its prefetch."""
+    trial.wait_until_idle(trial.start_bridge(config))
+    trial.api.release()
+    trial.expect_progress()
+
+
+# --- The bridge
+
+
+@scenario
+def deep_backlog(trial):
+    """3,000 events of 1 KB to 1 MB, of which the API rejects 10 and fails 30 once"""
+    orders = trial.account('orders')
+    ids = trial.publish(orders, (texts(1) * 90 + texts(4, 8, 8, 16, 16, 32, 64, 128, 256, 1000)) * 30)
+    trial.api.rejected.update(ids[99::300])
+    trial.api.failing.update(ids[96::100])
+    config = trial.config(trial.route(orders, concurrency=32))
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+def fill_shared_source(trial):
+    accounts = [trial.account(name, 'orders') for name in ('audit', 'billing', 'mail', 'search')]
+    trial.publish(accounts[0], texts(50) * 1200)
+    return trial.config(*map(trial.route, accounts))
+
+
+@scenario
+def shared_source(trial):
+    """four healthy routes share a backlog of 1,200 events of 50 KB"""
+    config = fill_shared_source(trial)
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def broker_alarm(trial):
+    """the shared source, while an alarm blocks all publishers"""
+    config = fill_shared_source(trial)
+    with trial.bus.broker.memory_alarm():
+        deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+def command_route(bridge, account, command):
+    assert Admin(bridge).post(f'/routes/{account.name}/{command}').status == 200
+
+
+def wrap_with_token(body):
+    return json.dumps({'oslo.version': '2.0', 'oslo.message': json.dumps(json.loads(body) | {'_context_auth_token': 'secret'})}).encode()
+
+
+@scenario
+def hanging_route(trial):
+    """a healthy route, while the large notifications of a hanging route wait for memory"""
+    hanging, healthy = trial.account('hanging'), trial.account('healthy')
+    config = trial.config(trial.route(hanging, concurrency=16), trial.route(healthy, concurrency=1), mem_max='16MiB')
+    bridge = trial.start_bridge(config)
+    command_route(bridge, hanging, 'pause')  # so that the bodies fill the memory before the requests do
+    trial.publish(hanging, [[{'number': number, 'state': 'up'} for number in range(13_000)]] * 16, wrap_with_token)
+    trial.wait_until_idle(bridge)
+    command_route(bridge, hanging, 'resume')
+    trial.wait_until_idle(bridge)
+    trial.api.release(healthy)
+    trial.publish(healthy, texts(1) * 100)
+    trial.expect_progress(healthy)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def tight_memory(trial):
+    """an ordered and an unordered route prefetch more than a mem_max of 8 MiB"""
+    accounts = trial.account('payments', order_keys=7), trial.account('orders')
+    for account in accounts:
+        trial.publish(account, texts(1, 20, 100, 5, 250) * 60)
+    config = trial.config(*(trial.route(account, concurrency=32) for account in accounts), mem_max='8MiB')
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def delivery_limit(trial):
+    """an ordered route at mem_max, on a quorum queue whose policy sets a low delivery limit"""
+    payments = trial.account('payments', declare=False)  # at mem_max, such a route does not promise the order
+    source = {'binding': {'exchange': 'shop', 'queue': 'payments', 'declare_exchange': True, 'quorum': True}}
+    config = trial.config(trial.route(payments, order='queue', prefetch=150, **{'from': source}), mem_max='8MiB')
+    trial.bus.limit_deliveries('payments', 5)
+    bridge = trial.start_bridge(config)
+    trial.publish(payments, texts(200) * 150)
+    trial.wait_until_idle(bridge)
+    trial.api.release()
+    trial.expect_progress()
+    trial.finish(trial.start_bridge, config)
+
+
+def fill_two_queues(trial):
+    accounts = trial.account('payments', order_keys=7), trial.account('orders')
+    for account in accounts:
+        trial.publish(account, texts(1, 2, 20) * 200)
+    return accounts
+
+
+def deliver_first_events(trial, bridge, accounts):
+    """Afterwards, the bridge has requests in flight and prefetched events."""
+    trial.api.release(count=100)
+    trial.expect_progress(count=100 * len(accounts))
+    trial.wait_until_idle(bridge)
+
+
+def stop_with_requests_in_flight(trial, bridge):
+    with trial.stopping(bridge):
+        bridge.wait_log('BRIDGE-DRAINING')
+        trial.api.release()
+
+
+@scenario
+def reload(trial):
+    """a reload replaces an ordered and an unordered route that have requests in flight"""
+    accounts = fill_two_queues(trial)
+    before, after = (trial.config(*(trial.route(account, concurrency=count) for account in accounts)) for count in (16, 24))
+    bridge = trial.start_bridge(before)
+    deliver_first_events(trial, bridge, accounts)
+    bridge.reload(after, expect=None)
+    trial.wait_until_idle(bridge)
+    trial.api.release()
+    bridge.wait_log('BRIDGE-RELOADED')
+    trial.expect_progress()
+    trial.finish(trial.start_bridge, after)
+
+
+@scenario
+def sigterm(trial):
+    """SIGTERM with a backlog, on an ordered and an unordered route"""
+    accounts = fill_two_queues(trial)
+    config = trial.config(*map(trial.route, accounts))
+    bridge = trial.start_bridge(config)
+    deliver_first_events(trial, bridge, accounts)
+    stop_with_requests_in_flight(trial, bridge)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def standby(trial):
+    """a second bridge takes over an ordered quorum queue with a single active consumer"""
+    payments = trial.account('payments', order_keys=7, arguments={'x-queue-type': 'quorum', 'x-single-active-consumer': True})
+    trial.publish(payments, texts(1, 2, 20) * 200)
+    config = trial.config(trial.route(payments))
+    active = trial.start_bridge(config)
+    deliver_first_events(trial, active, [payments])
+    trial.wait_until_idle(trial.start_bridge(config))
+    stop_with_requests_in_flight(trial, active)
+    trial.expect_progress()
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def large_rpc_request(trial):
+    """an RPC request of nearly the maximum size, while two paused routes hold small events"""
+    paused = trial.account('audit'), trial.account('search')
+    compute = trial.account('compute', declare=False, form=Casts)
+    server = trial.route(compute, **{'from': {'rpc': {'exchange': 'nova', 'topic': 'compute', 'server': 'one'}}})
+    config = trial.config(server, *(trial.route(account, concurrency=256) for account in paused), mem_max='16MiB')
+    bridge = trial.start_bridge(config)
+    trial.publish(paused[0], texts(1))  # without any running handler, the bridge would exceed mem_max to avoid a deadlock
+    trial.api.requests.wait_for(1)
+    for account in paused:
+        command_route(bridge, account, 'pause')
+    for account in paused * 10:
+        trial.publish(account, texts(15) * 50)
+    poll(lambda: not any(trial.bus.queue(account.queue).ready for account in paused), 'the prefetch of the paused routes')
+    trial.wait_until_idle(bridge)
+    trial.api.release(compute)
+    trial.publish(compute, [[[1]] * 20_000])
+    trial.expect_progress(compute)
+    trial.finish(trial.start_bridge, trial.config(server, *map(trial.route, paused)))
+
+
+# --- C programs
+
+
+@scenario
+def c_handover(trial):
+    """two consumers alternate, and each closes while it holds an unacknowledged message"""
+    trial.publish(trial.account('orders', order_keys=1), texts(1) * 300)
+    trial.start_program('handover.c', 'orders')
+    trial.expect_progress()
+    trial.finish(trial.start_program, 'listeners.c', '0', 'orders')
+
+
+@scenario
+def c_listeners(trial):
+    """four listeners with messages of 20 KB share a memory limit of 16 MiB"""
+    queues = 'audit', 'billing', 'mail', 'search'
+    for queue in queues:
+        trial.publish(trial.account(queue), texts(20) * 300)
+    listeners = trial.start_program('listeners.c', '30', *queues)
+    trial.expect_progress()
+    trial.figures['handlers'] = statistics.median(listeners.handlers or [0])
+    trial.finish(trial.start_program, 'listeners.c', '0', *queues)
+
+
+@scenario
+def c_publishes(trial):
+    """10,000 concurrent publishes of 20 KB"""
+    orders, count = trial.account('orders'), 10_000
+    for number in range(count):
+        orders.expect(f'orders-{number}', b'')
+    trial.start_program('publishers.c', 'orders', str(count))
+    trial.start_program('listeners.c', '0', 'orders')
+    trial.expect_progress()
+    trial.finish(trial.start_program, 'listeners.c', '0', 'orders')
+
+
+# --- Python workers
+
+
+def start_worker(trial, style, count):
+    worker = trial.start_program('worker.py', style)
+    trial.publish(trial.account('orders', declare=False), texts(1) * count)
+    return worker
+
+
+@scenario
+def python_closed_database(trial):
+    """SIGTERM closes a worker's database while prefetched events wait for a semaphore"""
+    start_worker(trial, 'database', 100).wait_log('full')
+    trial.finish(trial.start_program, 'worker.py', 'plain')
+
+
+@scenario
+def python_slow_worker(trial):
+    """SIGTERM, while prefetched events wait for a worker that handles one event at a time"""
+    start_worker(trial, 'slow', 100).wait_log('full')
+    trial.finish(trial.start_program, 'worker.py', 'plain')
+
+
+@scenario
+def python_repeated_loop(trial):
+    """a loop under asyncio.timeout() skips an event without acknowledging it, and the queue is idle"""
+    start_worker(trial, 'repeated', 1)
+    trial.expect_progress()
+    trial.finish(trial.start_program, 'worker.py', 'plain')
