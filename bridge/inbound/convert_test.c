@@ -179,6 +179,14 @@ TEST(form_placeholders_read_only_a_url_encoded_form)
         check_bodies(routes, rows, COUNT(rows));
 }
 
+TEST(a_condition_on_the_body_lets_templates_read_a_compressed_body)
+{
+        const example json = {"match: [json:/a exists], " KEY("{json:/a}"), NULL, JSON GZIP, "{\"a\":\"v\"}"};
+        const example form = {"match: [form.a exists], " KEY("{form.a}"), NULL, FORM GZIP, "a=v"};
+
+        CHECK_INT(count_mismatch(json, "v") + count_mismatch(form, "v"), 0);
+}
+
 TEST(the_other_placeholders_do_not_depend_on_the_content_type)
 {
         static const char *const types[] = {"", JSON, FORM, MULTIPART};
