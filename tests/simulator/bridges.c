@@ -17,10 +17,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
         COMMAND_STACK_BYTES = 2 * 1024 * 1024,
         RELOAD_MS_MAX = 3 * 60 * 1000, /* until the old routes have ended, even if the bridge is frozen */
+        POLL_MS = 1000,
         RESTART_MS_MIN = 100,
         RESTART_MS_MAX = 20 * 1000,
         ALLOCATIONS_MAX = 300,          /* of one turn, before the one that fails */
@@ -78,10 +80,13 @@ int __wrap_cel_offload(cel_ctx *ctx, cel_pool *pool, int (*fn)(void *arg), void 
 
 int __wrap_cel_signal_wait(cel_ctx *ctx, cel_signal_watch *watch)
 {
-        int r = cel_event_wait(ctx, working_bridge()->hangup);
+        instance *bridge = working_bridge();
 
         (void)watch;
-        cel_event_clear(working_bridge()->hangup);
+        bridge->has_unhandled_hangup = cel_event_is_set(bridge->hangup);
+        int r = cel_event_wait(ctx, bridge->hangup);
+
+        cel_event_clear(bridge->hangup);
         return r < 0 ? r : SIGHUP;
 }
 
@@ -140,8 +145,12 @@ static void tell_log(cel_log_level level, const char *line, void *unused)
         if (strstr(line, "BRIDGE-FAILED") &&
             bridge->ready_ms == world_now_ms()) /* in the last step of its start */
                 bridge->ready_ms = INT64_MAX;
-        if (strstr(line, "BRIDGE-RELOADED"))
+        if (strstr(line, "BRIDGE-RELOADED")) {
                 bridge->steady_ms = world_now_ms() + RELOAD_MS_MAX;
+                bridge->reload = strstr(line, ", 0 refused") ? RELOAD_COMPLETE : RELOAD_PARTIAL;
+        }
+        if (strstr(line, "BRIDGE-RELOAD-FAILED"))
+                bridge->reload = RELOAD_PENDING;
         if (strstr(line, "BRIDGE-ORDER-FAILOVER"))
                 bridge->failed_over_ms = world_now_ms();
         if (strstr(line, "MEMORY-FULL"))
@@ -213,6 +222,7 @@ static instance *begin_life(cel_ctx *ctx, unsigned place, struct command *comman
 
         cel_assert(bridge && cel_event_new(&bridge->hangup) >= 0 && cel_event_new(&bridge->gone) >= 0);
         bridge->place = place;
+        bridge->generation = sim.generation;
         bridge->command = command;
         bridge->ready_ms = INT64_MAX;
         bridge->party.on_turn = on_turn;
@@ -280,7 +290,9 @@ void bridges_kill(instance *bridge, bool with_machine)
 
 void bridges_reload(instance *bridge)
 {
-        sim.generation++;
+        bridge->generation = ++sim.generation;
+        bridge->has_unhandled_hangup = true;
+        bridge->reload = RELOAD_PENDING;
         bridge->reloaded_ms = world_now_ms();
         bridge->steady_ms = INT64_MAX;
         plan_write_configuration(configurations[bridge->place], bridge->place);
@@ -302,6 +314,49 @@ bool bridges_pause(cel_ctx *ctx, instance *bridge, bool pause)
         senders_post(ctx, bridge->admin_socket, path, "", "", response);
         tell("operator", "posts %s to %s: %.12s", path, bridge->party.name, response);
         return strncmp(response, "HTTP/1.1 200", strlen("HTTP/1.1 200")) == 0;
+}
+
+/* --- Checks ----------------------------------------------------------------------------------- */
+
+static bool has_reloaded(const instance *bridge)
+{
+        return !bridge->has_unhandled_hangup && bridge->reload != RELOAD_PENDING;
+}
+
+/* Each freeze can delay the end of the old route. */
+void bridges_check_variant(const request *rq)
+{
+        const instance *bridge = rq->from;
+
+        if (!has_reloaded(bridge) ||
+            world_now_ms() < MAX(bridge->steady_ms, bridge->thawed_ms + RELOAD_MS_MAX) ||
+            rq->variant == plan_route_variant(rq->route, bridge->generation))
+                return;
+        if (!excused(EXCUSE_ROUTE_DENIED,
+                     bridge->reload == RELOAD_PARTIAL && (!sim.plan.is_gentle || sim.plan.is_auto_delete)) &&
+            !excused(EXCUSE_RELOAD_MEMORY, sim.was_short_of_memory))
+                fail("%s sends " MARK " with the configuration from before its reload", bridge->party.name,
+                     rq->events[0]);
+}
+
+/* A new route cannot start until the service has restored its queue or exchange. */
+void bridges_await_reloads(cel_ctx *ctx)
+{
+        int64_t until_ms = world_now_ms() + RECOVERY_MS;
+
+        for (unsigned place = 0; place < sim.plan.bridges_n; place++) {
+                const instance *bridge = sim.bridges[place];
+
+                while (bridge && !bridge->has_ended && !has_reloaded(bridge) &&
+                       !excused(EXCUSE_RELOAD_MEMORY, sim.was_short_of_memory)) {
+                        if (world_now_ms() > until_ms)
+                                fail("%s does not complete its reload, although the faults are over",
+                                     bridge->party.name);
+                        for (unsigned i = 0; i < sim.plan.hosts_n; i++)
+                                senders_declare(&sim.hosts[i], false);
+                        cel_sleep_ms(ctx, POLL_MS);
+                }
+        }
 }
 
 bool bridges_check_ends(void)

@@ -459,20 +459,25 @@ static void write_optional_keys(FILE *file, const plan *p)
                 fprintf(file, "    max_age: %us\n", p->max_age_s);
 }
 
+unsigned plan_route_variant(unsigned route, unsigned generation)
+{
+        return route == 0 ? generation % 2 : 0;
+}
+
 static void write_delivery_keys(FILE *file, unsigned route)
 {
         const plan *p = &sim.plan;
-        unsigned change = route == 0 ? sim.generation % 2 : 0;
+        unsigned change = plan_route_variant(route, sim.generation);
         /* The manual warns that a lower prefetch count reorders a quorum queue. */
         bool keeps_concurrency = p->is_ordered && p->is_quorum && p->prefetch == 0;
 
         fprintf(file,
-                "    to: {url: \"http://127.0.0.1/%s\", timeout: %dms%s}\n"
+                "    to: {url: \"http://127.0.0.1/%s/%u\", timeout: %dms%s}\n"
                 "    concurrency: %s%u%s\n"
                 "    hold_max: %ums\n",
-                route_names[route], TIMEOUT_MS, shapes[p->shape], p->has_auto_concurrency ? "{max: " : "",
-                p->concurrency + (keeps_concurrency ? 0 : change), p->has_auto_concurrency ? "}" : "",
-                p->hold_s * 1000 + (keeps_concurrency ? change : 0));
+                route_names[route], change, TIMEOUT_MS, shapes[p->shape],
+                p->has_auto_concurrency ? "{max: " : "", p->concurrency + (keeps_concurrency ? 0 : change),
+                p->has_auto_concurrency ? "}" : "", p->hold_s * 1000 + (keeps_concurrency ? change : 0));
         write_optional_keys(file, p);
 }
 

@@ -200,6 +200,7 @@ static void note_delivery(void *peer, const cel_message *message)
         e->given_on[c->owner->place] = c->number;
         e->is_taken_back[c->owner->place] = false;
         e->was_redelivered |= message->redelivered;
+        retries_note_delivery(n, message);
         cel_headers_get_int(message->headers, "x-celadon-attempts", &attempts);
         cel_headers_get_int(message->headers, "x-celadon-replays", &replays);
         e->untried_n += attempts == 0 && replays == 0;

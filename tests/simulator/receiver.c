@@ -26,11 +26,12 @@ static const char *after(const char *line, const char *prefix)
         return strncasecmp(line, prefix, strlen(prefix)) == 0 ? line + strlen(prefix) : NULL;
 }
 
-static unsigned route_in(const char *path)
+static void read_path(const char *path, request *rq)
 {
         cel_auto_free char *name = strndup(path, strcspn(path, " /"));
 
-        return plan_find_route(name);
+        rq->route = plan_find_route(name);
+        rq->variant = (unsigned)strtoul(path + strlen(name) + 1, NULL, 10);
 }
 
 static int read_headers(cel_ctx *ctx, cel_stream *stream, request *rq, size_t *ret_body_bytes)
@@ -45,7 +46,7 @@ static int read_headers(cel_ctx *ctx, cel_stream *stream, request *rq, size_t *r
                 if (!*line)
                         return 0;
                 if ((rest = after(line, "POST /")))
-                        rq->route = route_in(rest);
+                        read_path(rest, rq);
                 if ((rest = after(line, "Content-Length: ")))
                         *ret_body_bytes = strtoul(rest, NULL, 10);
                 rq->is_redelivered |= after(line, "X-Celadon-Redelivered: 1") != NULL;
@@ -251,6 +252,7 @@ static int handle_request(cel_ctx *ctx, cel_stream *stream, const request *rq)
 
         requests_check(rq);
         retries_check(rq);
+        bridges_check_variant(rq);
         truth_check_request(rq);
         decide(rq, &rs);
         bool hangs = state_for(rq) == API_HANGING;

@@ -184,6 +184,7 @@ static int run_outside(cel_ctx *ctx, void *unused)
                 operator_replay_all(ctx, RECOVERY_MS);
                 await_all_events(ctx);
         }
+        bridges_await_reloads(ctx);
         stop_all_bridges(ctx);
 
         cel_scope_cancel(sim.tasks);

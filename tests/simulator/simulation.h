@@ -169,6 +169,7 @@ typedef struct history {
         bool is_delivered;
         bool is_purged;                      /* the operator has deleted its dead letter on purpose */
         const struct instance *delivered_by; /* borrowed; last */
+        int64_t not_before_ms; /* the x-celadon-not-before of its last delivery, as world_now_ms() */
         unsigned keys_n;
         uint64_t keys[IDEMPOTENCY_KEYS_MAX]; /* hashes of its first Idempotency-Keys */
         uint64_t batch,
@@ -221,6 +222,9 @@ typedef struct subscription {
         int64_t reloaded_ms; /* the bridge's at that time; -1: a reload was in progress */
 } subscription;
 
+/* What a bridge has logged about its last reload. After RELOAD_PARTIAL, a broker has denied a new route, and the old route continues. */
+typedef enum reload_state { RELOAD_COMPLETE, RELOAD_PARTIAL, RELOAD_PENDING } reload_state;
+
 /* One life of a bridge, or one command of the operator. */
 typedef struct instance {
         party party;
@@ -234,6 +238,9 @@ typedef struct instance {
         int64_t thawed_ms; /* when it was frozen last, or will be */
         int64_t reloaded_ms, stopped_ms, failed_over_ms; /* 0: never */
         int64_t steady_ms; /* when the last reload's old routes have surely ended; INT64_MAX: a reload is pending */
+        unsigned generation; /* of its configuration file */
+        bool has_unhandled_hangup;
+        reload_state reload;
         bool has_reached_mem_max;
         subscription subscriptions[SUBSCRIPTIONS_MAX];
         bool is_pausing;        /* an operator is about to pause the first route, or has not resumed it yet */
@@ -271,6 +278,7 @@ enum { BATCH_MAX = 8, IDEMPOTENCY_KEY_BYTES = 256 };
 typedef struct request {
         const instance *from;
         unsigned route;
+        unsigned variant;               /* see plan_route_variant() */
         unsigned events[BATCH_MAX + 1]; /* the last one is 0 */
         unsigned call_number;           /* 0: it is no call, or was not its event's latest */
         char key[IDEMPOTENCY_KEY_BYTES];
@@ -367,6 +375,9 @@ int64_t draw_up_to(uint64_t *dice, int64_t max);
 
 void plan_draw(uint64_t seed);
 void plan_write_configuration(const char *path, unsigned place);
+
+/* Reloads alternate between two variants of the first route. A request's path ends with its route's variant. */
+unsigned plan_route_variant(unsigned route, unsigned generation);
 
 /* The first name is a prefix of the second. */
 extern const char *const route_names[ROUTES_MAX];
@@ -540,6 +551,9 @@ void retries_check(const request *rq);
 /* Has the route had only one retry state of the event? Each duplicate has its own state, and a redelivery or a replay restores an older state. */
 bool retries_has_one_history(unsigned n, unsigned route);
 
+/* A broker delivers event `n` to a bridge. */
+void retries_note_delivery(unsigned n, const cel_message *message);
+
 /* A bridge publishes event `n`, perhaps to a delay queue or a backlog queue. */
 void retries_check_parked(unsigned n, const cel_message *parked);
 
@@ -569,6 +583,12 @@ bool bridges_pause(cel_ctx *ctx, instance *bridge, bool pause);
 /* Start `fn` as a command of the operator, which can be stopped and killed like a bridge. `on_turn` is the party's. */
 instance *bridges_start_command(cel_ctx *ctx, struct command *c, cel_task_fn fn,
                                 void (*on_turn)(party *p, bool begins));
+
+/* A request has arrived. Fail if a reload should have replaced the request's route. */
+void bridges_check_variant(const request *rq);
+
+/* The faults are over. Fail unless each running bridge completes its last reload within RECOVERY_MS. */
+void bridges_await_reloads(cel_ctx *ctx);
 
 /* Fail if one has not ended that should have by now. Returns whether all have ended. */
 bool bridges_check_ends(void);
