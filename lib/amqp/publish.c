@@ -20,7 +20,16 @@
 enum {
         LEFT_MAX = 4096,
         ALONE_MS = 10000, /* those who sent what may have been refused send it again by then */
+        SMALL_BODY_BYTES = 16 * 1024,
+        BEFORE_LARGE_BYTES = 256 * 1024,
 };
+
+/* A task that waits to publish. Only the first task of a channel waits for the connection, so a drain does not wake thousands of tasks. */
+typedef struct turn {
+        cel__list node;   /* in channel->turns */
+        cel__list waiter; /* has the task while it waits behind another task */
+        size_t body_bytes;
+} turn;
 
 int publish_init(cel__amqp_channel *channel)
 {
@@ -200,10 +209,13 @@ void publish_on_alarm(cel__timer *alarm)
 
         pthread_mutex_lock(&amqp->mutex);
         amqp->stuck = true;
-        for (unsigned i = 1; i <= amqp->channels_n; i++)
+        for (unsigned i = 1; i <= amqp->channels_n; i++) {
                 cel__list_for_each (node, &amqp->channels[i]->unconfirmed)
                         if (of_node(node)->wait && of_node(node)->call)
                                 cel__wait_finish(of_node(node)->wait, CEL_EFULL);
+                cel__list_for_each (node, &amqp->channels[i]->turns)
+                        cel__waiters_wake(&cel__container(node, turn, node)->waiter, 0);
+        }
         conn_wake_publishers_locked(amqp);
         pthread_mutex_unlock(&amqp->mutex);
 }
@@ -225,7 +237,6 @@ static int tell_alarm(cel_ctx *ctx, cel__amqp *amqp, bool sent)
  * buffer to drain, small messages wait too, or the buffer might never drain. */
 static bool may_publish_locked(cel__amqp_channel *channel, size_t body_bytes)
 {
-        enum { SMALL_BODY_BYTES = 16 * 1024, BEFORE_LARGE_BYTES = 256 * 1024 };
         cel__amqp *amqp = channel->amqp;
 
         amqp->large_waits |= body_bytes > SMALL_BODY_BYTES && cel__buf_used(&amqp->out) >= BEFORE_LARGE_BYTES;
@@ -243,24 +254,49 @@ static int await_change_locked(cel_ctx *ctx, cel__amqp *amqp)
         return cel__waiters_wait_locked(&amqp->publishers, &waiter, ctx, &amqp->mutex, "publish");
 }
 
+/* The first task has left. Wake the next task, and as many further tasks as the buffer is likely to take, so that their messages share a write. */
+static void pass_turn_locked(cel__amqp_channel *channel)
+{
+        enum { FRAMING_BYTES = 256 };
+        size_t bytes = 0;
+
+        cel__list_for_each (node, &channel->turns) {
+                turn *next = cel__container(node, turn, node);
+
+                if (cel__list_empty(&next->waiter)) /* the task is awake, and will pass the turn on */
+                        return;
+                cel__waiters_wake(&next->waiter, 0);
+                bytes += FRAMING_BYTES + next->body_bytes;
+                if (bytes >= BEFORE_LARGE_BYTES || !may_publish_locked(channel, 0))
+                        return;
+        }
+}
+
 /* Wait until publishing is possible. Tasks of the connection's loop publish in the order of their calls. Other threads do not take turns,
  * because their calls have no order, and each turn would cost a context switch. As await_change_locked(). */
 static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, size_t body_bytes, bool call)
 {
         cel__amqp *amqp = channel->amqp;
-        cel__list turn;
+        turn own = {.body_bytes = body_bytes};
         bool takes_turns = ctx->loop == amqp->loop;
         int r = 0;
 
-        cel__list_init(&turn);
+        cel__list_init(&own.node);
+        cel__list_init(&own.waiter);
         if (takes_turns)
-                cel__list_append(&channel->turns, &turn);
-        while (r >= 0 &&
-               ((takes_turns && channel->turns.next != &turn) || !may_publish_locked(channel, body_bytes))) {
+                cel__list_append(&channel->turns, &own.node);
+        while (r >= 0) {
+                bool is_behind = takes_turns && channel->turns.next != &own.node;
+
+                if (!is_behind && may_publish_locked(channel, body_bytes))
+                        break;
                 if (amqp->state == CONN_GONE || amqp->state == CONN_CLOSING) {
                         r = CEL_ECLOSED;
                 } else if (call && amqp->stuck) {
                         r = CEL_EFULL;
+                } else if (is_behind) {
+                        r = cel__waiters_wait_locked(&own.waiter, &(cel__waiter){0}, ctx, &amqp->mutex,
+                                                     "publish");
                 } else { /* Those who go one at a time also look again when that is over: the one before them may never be confirmed. */
                         CEL_WITHIN_MS(ctx, channel->alone_until.ns == 0 ? INT64_MAX : ALONE_MS);
                         r = await_change_locked(ctx, channel->amqp);
@@ -268,10 +304,10 @@ static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, size_t bo
                 if (r == CEL_ETIMEDOUT && cel_ctx_now(ctx).ns < cel_ctx_deadline(ctx).ns)
                         r = 0;
         }
-        bool was_first = channel->turns.next == &turn;
-        cel__list_remove(&turn);
-        if (was_first && !cel__list_empty(&channel->turns) && may_publish_locked(channel, 0))
-                conn_wake_publishers_locked(amqp);
+        bool was_first = channel->turns.next == &own.node;
+        cel__list_remove(&own.node);
+        if (was_first)
+                pass_turn_locked(channel);
         return r;
 }
 

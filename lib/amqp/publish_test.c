@@ -4,6 +4,7 @@
 #include "amqp/test_connection.h"
 #include "test.h"
 
+#include <celadon/stats.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -634,5 +635,69 @@ TEST(a_large_message_waits_for_the_buffer_to_drain_and_later_small_messages_wait
                 confirm_tag(&w, i + 1);
                 CHECK_DONE(publishers[i], 0);
         }
+        world_fini(&w);
+}
+
+static void drain_buffer(world *w)
+{
+        pthread_mutex_lock(&w->connection.amqp.mutex);
+        cel__buf_clear(&w->connection.amqp.out, 0);
+        CHECK_INT(conn_flush_locked(&w->connection.amqp), 0);
+        pthread_mutex_unlock(&w->connection.amqp.mutex);
+        fixture_settle(&w->connection.f);
+}
+
+enum { PUBLISHERS_N = 200 };
+
+static int publish_concurrently(cel_ctx *ctx, void *arg)
+{
+        cel_scope *scope;
+
+        CHECK_INT(cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &scope), 0);
+        for (unsigned i = 0; i < PUBLISHERS_N; i++)
+                CHECK_INT(cel_spawn(ctx, scope, "publisher", publish, arg, NULL), 0);
+        return cel_scope_close(ctx, scope);
+}
+
+TEST(a_drain_or_a_confirm_wakes_only_the_publishers_that_can_send)
+{
+        static const char body[100 * 1024];
+        world w;
+
+        world_init(&w);
+        letter large = letter_to(&w, "e");
+
+        large.message.body = body;
+        large.message.body_bytes = sizeof(body);
+        cel_task *all = fixture_spawn(&w.connection.f, "all", publish_concurrently, &large);
+        for (uint64_t tag = 1; tag <= PUBLISHERS_N; tag++) {
+                if (tag == w.channel.tag_next)
+                        drain_buffer(&w);
+                confirm_tag(&w, tag);
+        }
+        CHECK_RESULT(all, 0);
+        CHECK(cel_runtime_get_stats(w.connection.f.runtime).switches < 10 * PUBLISHERS_N);
+        world_fini(&w);
+}
+
+TEST(an_alarm_fails_a_call_that_waits_behind_another_publisher)
+{
+        world w;
+
+        world_init(&w);
+        cel__amqp *amqp = &w.connection.amqp;
+        letter message = letter_to(&w, "e"), call = message;
+
+        call.flags = CEL__AMQP_PUBLISH_CALL;
+        amqp->channels[++amqp->channels_n] = &w.channel;
+        amqp->state = CONN_BLOCKED;
+        cel_task *first = fixture_spawn(&w.connection.f, "message", publish, &message);
+        cel_task *second = fixture_spawn(&w.connection.f, "call", publish, &call);
+
+        publish_on_alarm(&amqp->alarm);
+        fixture_settle(&w.connection.f);
+        CHECK_PENDING(first);
+        CHECK_RESULT(second, CEL_EFULL);
+        fixture_advance_ms(&w.connection.f, message.within_ms);
         world_fini(&w);
 }
