@@ -192,6 +192,9 @@ int cel_consumer_close(cel_ctx *ctx, cel_consumer *consumer)
 
         while (!cel__list_empty(&consumer->arrived)) /* while they can be settled */
                 give_back_first(consumer);
+        if (consumer->driver
+                    ->give_back) /* a successor on another connection would get later messages first */
+                consumer->driver->give_back(ctx, consumer->subscription);
         consumer->driver->unsubscribe(consumer->subscription);
         consumer_free(consumer);
         return r;

@@ -423,3 +423,25 @@ CASE_FOR(what_is_durable_outlives_its_users, true)
         EXPECT_CODE(cel_transport_open(s->ctx, s->url, &s->bus), 0);
         EXPECT_TEXTS(queue, "kept");
 }
+
+/* After a burst of acknowledgements, RabbitMQ's driver closes a channel late. */
+CASE(a_successor_does_not_overtake_the_unsettled_message_of_a_closed_consumer)
+{
+        enum { BURST = 40 };
+        const char *queue = declare_queue(s, (cel_queue){0});
+        suite successor = *s;
+
+        EXPECT_CODE(cel_transport_open(s->ctx, s->url, &successor.bus), 0);
+        for (unsigned i = 0; i < BURST; i++)
+                send_to(s, queue, "acknowledged");
+        send_to(s, queue, "unsettled");
+        send_to(s, queue, "later");
+        cel_consumer *consumer = consume(s, queue, 1);
+        for (unsigned i = 0; i < BURST; i++)
+                settle(receive(s, consumer, "acknowledged"), CEL_SETTLE_ACK);
+        cel_delivery *unsettled = receive(s, consumer, "unsettled");
+        stop(s, consumer);
+        expect_texts(&successor, queue, (const char *const[]){"unsettled", "later", NULL});
+        cel_delivery_settle(unsettled, CEL_SETTLE_REQUEUE);
+        cel_transport_close(s->ctx, successor.bus);
+}
