@@ -84,6 +84,7 @@ typedef struct cel__amqp_channel_options {
         void (*on_lost)(void *arg, const char *queue);
         bool acks_may_wait; /* for consuming: the broker is told of many acknowledgements at a time, see ack_batching.c */
         bool long_consumer_timeout; /* as in cel_notification_listener_options */
+        bool in_order;              /* the channel's queues must never get a second consumer */
         bool durable_optional; /* what exists and is not durable is declared so, with a warning, as oslo.messaging does */
         /* Called on the loop, outside any task: must not wait. */
         void (*on_delivery)(void *arg, cel__amqp_delivery *delivery);

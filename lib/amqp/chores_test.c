@@ -707,3 +707,49 @@ TEST(a_fresh_channel_declares_and_consumes_in_the_order_in_which_it_was_asked_fo
                   "AMQP_BASIC_CONSUME_METHOD ");
         world_fini(&w);
 }
+
+/* --- The probe for a network partition -------------------------------------------------------- */
+
+static void ignore_stall(void *arg, cel__amqp *amqp, const char *why)
+{
+        (void)arg, (void)amqp, (void)why;
+}
+
+static int declare_with_single_active_consumer(cel_ctx *ctx, void *arg)
+{
+        cel_auto(cel_headers) *arguments = NULL;
+        cel_queue queue = graves;
+
+        CHECK_INT(cel_headers_new(&arguments), 0);
+        CHECK_INT(cel_headers_set_bool(arguments, "x-single-active-consumer", true), 0);
+        queue.arguments = arguments;
+        return cel__amqp_declare(ctx, &((world *)arg)->channel, &queue);
+}
+
+static bool is_probed(int (*declare_queue)(cel_ctx *ctx, void *arg), bool in_order)
+{
+        char text[TEXT_BYTES];
+        world w;
+
+        world_init(&w);
+        fixture *f = &w.connection.f;
+
+        w.connection.amqp.on_stall = ignore_stall;
+        w.channel.options.in_order = in_order;
+        fixture_act(f, FIXTURE_TASK, "declare", declare_queue, &w);
+        fixture_act(f, FIXTURE_TASK, "consume", consume_graves, &w);
+        fixture_act(f, FIXTURE_TASK, "supervisor", supervise, &w.connection.amqp);
+        granted(&w, 1, text);
+        fixture_advance_ms(f, MINUTE_MS);
+        fixture_act(f, FIXTURE_TASK, "upkeep", look_after, &w.connection.amqp);
+        granted(&w, 2, text);
+        world_fini(&w);
+        return strstr(text, "AMQP_BASIC_CONSUME_METHOD");
+}
+
+TEST(an_ordered_queue_and_a_queue_with_a_single_active_consumer_are_not_probed)
+{
+        CHECK(is_probed(declare_alone, false));
+        CHECK(!is_probed(declare_alone, true));
+        CHECK(!is_probed(declare_with_single_active_consumer, false));
+}

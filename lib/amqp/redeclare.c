@@ -29,6 +29,7 @@
  * are checked earlier: after a reconnect, and when an expected delivery does not arrive. */
 #include "amqp/connection.h"
 #include "base/random.h"
+#include "wire/headers.h"
 
 #include <celadon/log.h>
 #include <string.h>
@@ -223,14 +224,23 @@ static int check_some(cel_ctx *ctx, cel__amqp *amqp, reach what, bool alone)
         return r;
 }
 
-/* The channel's first consumed queue that may be a quorum queue, or NULL. */
+/* A probe gets a message if the other consumers end or are full at that moment. A quorum queue can requeue that message behind later messages. */
+static bool needs_order(const cel__amqp_channel *channel, const chore *c)
+{
+        cel__field single;
+
+        return channel->options.in_order ||
+               (c->arguments && cel__headers_find(c->arguments, "x-single-active-consumer", &single));
+}
+
+/* The channel's first consumed queue that may be a quorum queue and that tolerates a probe, or NULL. */
 static const chore *find_probed(const cel__amqp_channel *channel)
 {
         cel__list_for_each (node, &channel->chores) {
                 const chore *c = cel__container(node, chore, node);
 
                 if (c->kind == CHORE_DECLARE && !may_be_lost(c) && !channel->reads_stream && channel->open &&
-                    consumer_of(channel, c->queue))
+                    consumer_of(channel, c->queue) && !needs_order(channel, c))
                         return c;
         }
         return NULL;
@@ -238,7 +248,7 @@ static const chore *find_probed(const cel__amqp_channel *channel)
 
 /* Detect a network partition. An idle consumer on a partitioned node notices nothing, and a stale leader
  * still replies to a passive declare. But a new consumer of a quorum queue needs a majority. A few queues
- * therefore briefly get a second consumer, whose priority is too low to receive messages. Without a reply,
+ * therefore briefly get a second consumer, with the lowest priority. Without a reply,
  * channel_request() ends the connection, and the reconnect goes to another node. */
 static int probe_majority(cel_ctx *ctx, cel__amqp *amqp)
 {

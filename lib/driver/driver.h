@@ -46,6 +46,7 @@ typedef struct cel__subscription_options {
         bool acks_may_wait;
         /* The queues are for replies, which a program that is asked to stop may still need. */
         bool outlasts_stop;
+        bool in_order;              /* as in cel_notification_listener_options */
         bool declare_only;          /* the queues are not consumed */
         bool long_consumer_timeout; /* as in cel_notification_listener_options */
         /* The bus has lost this queue by itself; it is declared again, but may be lost again later. Called on the loop: must not wait.

@@ -464,6 +464,7 @@ static int open_channel(cel_ctx *ctx, subscription *s, const cel__subscription_o
                 &(cel__amqp_channel_options){.prefetch = (uint16_t)prefetch,
                                              .acks_may_wait = options->acks_may_wait,
                                              .long_consumer_timeout = options->long_consumer_timeout,
+                                             .in_order = options->in_order,
                                              .durable_optional = true,
                                              .on_delivery = on_delivery,
                                              .on_declared = on_queue_declared,
