@@ -5,9 +5,9 @@
  * Design notes. Listeners and RPC servers draw on one pool. The pool is the limit without a reserve, which fits one message of the largest size.
  * Only a user's first message may take the reserve. A user also leaves a ninth as much free as it holds, so one user cannot take the whole pool.
  *
- * A handler of the public API is charged up to 85 times its body, so handlers also leave memory for waiting bodies, and all messages leave memory
- * for responses. The bridge's handlers are charged what they hold, and its responses share the reserve. Otherwise a route could not use half of
- * the limit. */
+ * A handler of the public API is charged up to 85 times its body, so handlers and waiting bodies also leave memory for each other, and all messages
+ * leave memory for responses. The bridge's handlers are charged what they hold, and its responses share the reserve. Otherwise a route could not use
+ * half of the limit. */
 #ifndef CEL_BASE_MEMORY_LIMIT_H
 #define CEL_BASE_MEMORY_LIMIT_H
 
@@ -18,6 +18,7 @@
 #include <stdbool.h>
 
 enum { CEL__HANDLER_BYTES = 16 * 1024 }; /* a stack and a request, whatever the message */
+enum { CEL__TASK_BYTES = 12 * 1024 };    /* of these, the handler's stack and state */
 
 typedef enum cel__memory_use {
         CEL__MEMORY_WAITING, /* messages that have come: their bodies */
@@ -76,6 +77,9 @@ size_t cel__memory_message_max(const cel_memory_limit *limit);
  * then call cel__memory_stop_waiting(). `waiter` may be NULL. */
 bool cel__memory_may_grow(cel_memory_limit *limit, cel__memory_use use, size_t own, size_t charged,
                           size_t bytes, cel__memory_waiter *waiter);
+
+/* Could the only user of a measured limit of `bytes_max` handle `count` messages that are charged `each` bytes? */
+bool cel__memory_fits(size_t bytes_max, size_t count, size_t each);
 
 /* Other users need not leave memory to `waiter` any more. */
 void cel__memory_stop_waiting(cel_memory_limit *limit, cel__memory_waiter *waiter);

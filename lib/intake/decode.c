@@ -4,6 +4,7 @@
  * or server opens `envelope` itself, and sets `why` if that fails. */
 #include "intake/intake.h"
 #include "wire/body.h"
+#include "wire/headers.h"
 
 #include <stdio.h>
 
@@ -24,6 +25,14 @@ int cel__arrival_refuse_size(cel__arrival *arrival, size_t bytes)
                  "it needs %zu bytes of memory, and the limit for one message is %zu", bytes,
                  cel__arrival_bytes_max(arrival));
         return CEL_EFULL;
+}
+
+size_t cel__arrival_header_bytes(const cel__arrival *arrival)
+{
+        enum { ORDINARY_BYTES = 1024 }; /* the fixed charge of a handler covers such headers */
+        const cel_headers *headers = arrival->delivery.message->headers;
+
+        return arrival->intake->memory && headers && headers->used > ORDINARY_BYTES ? headers->used : 0;
 }
 
 const char *cel__arrival_why(const cel__arrival *arrival, int error)

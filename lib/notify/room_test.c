@@ -3,6 +3,7 @@
  * How much memory a listener has for messages. */
 #include "base/memory_limit.h"
 #include "notify/hooks.h"
+#include "notify/listener.h"
 #include "notify/test_listener.h"
 #include "test.h"
 #include "wire/compress.h"
@@ -244,20 +245,20 @@ TEST(what_is_too_much_to_be_handled_waits_and_what_is_too_much_to_wait_goes_back
         world w;
 
         world_init_with_limit(&w, LIMIT_BYTES, &memory);
-        for (unsigned i = 0; i < 4; i++)
+        for (unsigned i = 0; i < 5; i++)
                 deliver_long(&w, LARGE_BYTES, text_value);
         CHECK_INT(w.handled, 1);
         CHECK_INT(cel_memory_limit_given_back(memory), 1);
-        CHECK_STR(w.settled, "----");
+        CHECK_STR(w.settled, "-----");
         open_gate(&w);
-        CHECK_STR(w.settled, "aaaq");
+        CHECK_STR(w.settled, "aaaaq");
         world_fini_with_limit(&w, memory);
 }
 
 TEST(a_message_that_waits_for_room_does_not_hold_up_those_that_have_it)
 {
         /* Handled; waits; has no room; has the room that the one before it needs. */
-        static const size_t bytes[] = {LARGE_BYTES, 20 * 1000, 120 * 1000, 100 * 1000};
+        static const size_t bytes[] = {90 * 1000, 20 * 1000, 120 * 1000, 100 * 1000};
         char *texts[4];
         cel_memory_limit *memory;
         world w;
@@ -466,4 +467,56 @@ TEST(a_compressed_message_counts_with_what_it_says)
         CHECK_STR(w.settled, "aa");
         world_fini_with_limit(&w, memory);
         cel__buf_fini(&packed);
+}
+
+static unsigned measured_n;
+
+static size_t count_measurement(const char *body, size_t n, void *arg, size_t *ret_estimate)
+{
+        (void)body, (void)n, (void)arg;
+        measured_n++;
+        *ret_estimate = 0;
+        return LIMIT_BYTES / 3;
+}
+
+TEST(a_message_that_waits_for_memory_is_measured_again_only_when_its_charge_fits)
+{
+        cel_memory_limit *memory;
+        world w;
+
+        world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        w.listener->hooks.measure_handler = count_measurement;
+        memory->is_measured = true;
+        measured_n = 0;
+        deliver(&w, "", false);
+        deliver(&w, "", false);
+        for (unsigned i = 0; i < 5; i++) { /* another listener handles small messages */
+                cel__memory_hold(memory, CEL__MEMORY_HANDLED, 100, 0);
+                cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, 100);
+                fixture_settle(&w.f);
+        }
+        CHECK_INT(w.handled, 1);
+        CHECK_INT(measured_n, 2);
+        open_gate(&w);
+        CHECK_STR(w.settled, "aa");
+        world_fini_with_limit(&w, memory);
+}
+
+/* Charge messages for one of many listeners until the limit refuses. Returns the sixteenths of the limit that the messages hold. */
+static size_t fill_limit(cel_memory_limit *limit, cel__memory_use use, size_t each)
+{
+        while (cel__memory_may_grow(limit, use, 1, 0, each, NULL))
+                limit->bytes[use] += each;
+        return (limit->bytes[use] + 2 * each) * 16 / limit->bytes_max;
+}
+
+TEST(waiting_bodies_and_handlers_leave_memory_for_each_other)
+{
+        enum { BODY_BYTES = 20 * 1000 };
+        cel_memory_limit bodies_first = {.bytes_max = 16 << 20}, handlers_first = bodies_first;
+
+        CHECK_INT(fill_limit(&bodies_first, CEL__MEMORY_WAITING, BODY_BYTES), 4);
+        CHECK_INT(fill_limit(&bodies_first, CEL__MEMORY_HANDLED, cel__memory_for_message(BODY_BYTES)), 3);
+        CHECK_INT(fill_limit(&handlers_first, CEL__MEMORY_HANDLED, cel__memory_for_message(BODY_BYTES)), 5);
+        CHECK_INT(fill_limit(&handlers_first, CEL__MEMORY_WAITING, BODY_BYTES), 2);
 }

@@ -49,7 +49,7 @@ int request_decode(cel_request *q)
         if (a->body != a->delivery.message->body) { /* it came compressed, and is counted anew */
                 q->bytes = bytes_for(q->server, a->body, a->body_bytes);
                 if (a->bytes > 0)
-                        cel__arrival_hold(a, a->use, q->bytes);
+                        cel__arrival_hold(a, a->use, q->bytes + cel__arrival_header_bytes(a));
         }
         if (q->bytes > cel__arrival_bytes_max(a)) {
                 cel__request_salvage(a->body, a->body_bytes, &a->envelope, &q->wire);

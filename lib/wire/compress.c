@@ -416,5 +416,7 @@ int cel__decompress(const char *compression, const void *body, size_t n, cel__bu
         }
         if (o != END)
                 out->end = out->start + used;
+        if (o != END && used == 0) /* no memory limit counts the capacity of an empty buffer */
+                cel__buf_clear(out, 0);
         return report(o, lib->names[1], out->bytes_max - used, why, why_bytes);
 }
