@@ -52,11 +52,9 @@ TEST(what_thousands_of_requests_lack_is_told)
         check_told(10573, "391MiB",
                    "the routes may have 10510 requests in flight, but the process may open only 10573 file "
                    "descriptors: set ulimit -n, or LimitNOFILE= in the systemd unit, to 10574\n");
-        check_told(
-                10574, "128MiB",
-                "route \"a\": \"mem_max\" is enough for 3276 unacknowledged events of 1 KiB, but not for 10000: "
-                "set it to "
-                "391MiB\n");
+        check_told(10574, "128MiB",
+                   "route \"a\": \"mem_max\" is too low for 10000 unacknowledged events of 1 KiB, "
+                   "which \"concurrency\" allows: set \"mem_max\" to 379MiB\n");
         check_told(10574, "392MiB",
                    "with its \"mem_max\" the bridge may need 424 MiB of memory, but its container or service "
                    "may "
@@ -68,22 +66,37 @@ TEST(what_thousands_of_tls_connections_lack_is_told)
         static const char routes[] = ROUTE("a", "HTTPS://one/x", 10000);
         const bridge_capacity plenty = {UINT64_MAX, UINT64_MAX};
 
-        check(routes, "586MiB", plenty, "");
-        check(routes, "585MiB", plenty,
-              "route \"a\": \"mem_max\" is enough for 9984 unacknowledged events of 1 KiB and their TLS "
-              "connections, but not for 10000: set it to 586MiB\n");
+        check(routes, "575MiB", plenty, "");
+        check(routes, "574MiB", plenty,
+              "route \"a\": \"mem_max\" is too low for 10000 unacknowledged events of 1 KiB and the TLS "
+              "connections, which \"concurrency\" allows: set \"mem_max\" to 575MiB\n");
 }
 
-TEST(events_that_are_larger_than_the_memory_for_all_are_told)
+TEST(the_default_mem_max_holds_the_prefetch_of_a_strict_route)
 {
-        static const char route[] = "{name: a, from: {notifications: {pool: a}}, to: {url: 'http://one/x'}, "
-                                    "concurrency: 1, max_message: 32MiB}";
+        static const char route[] = "{name: a, from: {queue: a}, to: {url: 'http://one/x'}, order: key, "
+                                    "order_key: '{json:/account}', strict: true, delivery_limit: none}";
         const bridge_capacity plenty = {UINT64_MAX, UINT64_MAX};
 
-        check(route, "32MiB", plenty, "");
-        check(route, "31MiB", plenty,
-              "route \"a\": \"max_message\" is 32MiB, which is more than all of \"mem_max\": raise "
-              "\"mem_max\" to 264MiB, or large events become dead letters\n");
+        check(route, "128MiB", plenty, "");
+        check(route, "64MiB", plenty,
+              "route \"a\": \"mem_max\" is too low for 5000 unacknowledged events of 1 KiB, "
+              "which \"prefetch\" allows: set \"mem_max\" to 103MiB\n");
+}
+
+TEST(an_explicit_max_message_that_mem_max_cannot_hold_is_reported)
+{
+        static const char route[] = "{name: a, from: {notifications: {pool: a}}, to: {url: 'http://one/x'}, "
+                                    "concurrency: 1, max_message: 16MiB}";
+        static const char finding[] =
+                "route \"a\": \"mem_max\" cannot hold an event of \"max_message\" (16777216 bytes), so large events "
+                "become dead letters: set \"mem_max\" to 128MiB, or lower \"max_message\"\n";
+        const bridge_capacity plenty = {UINT64_MAX, UINT64_MAX};
+
+        check(route, "128MiB", plenty, "");
+        check(route, "127MiB", plenty, finding);
+        check(ROUTE("a", "http://one/x", 1), "16MiB", plenty, "");
+        check(ROUTE("a", "http://one/x", 1), "15MiB", plenty, finding);
 }
 
 TEST(requests_may_have_the_connections_that_routes_leave)

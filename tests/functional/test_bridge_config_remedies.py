@@ -63,12 +63,12 @@ def test_an_applied_remedy_leaves_no_finding(config, remedy, old, new):
     assert check(config.replace(old, new.replace('@', found[found.re.groups]))) == []
 
 
-@pytest.mark.parametrize('memory, descriptors, remedy', [('128MiB', 256, r'unit, to (\d+)'), ('16MiB', 4096, r'set it to (\d+MiB)')])
+@pytest.mark.parametrize('memory, descriptors, remedy', [('128MiB', 256, r'unit, to (\d+)'), ('16MiB', 4096, r'"mem_max" to (\d+MiB)')])
 def test_the_suggested_limits_are_enough(api, tmp_path, memory, descriptors, remedy):
     def findings(memory, descriptors):
         route = {'name': 'a', 'from': {'queue': 'q'}, 'to': {'url': api.url}, 'concurrency': 1000}
         found = check(bridge_config(FileBus(tmp_path / 'bus.db').url(), route, mem_max=memory), ['doctor'], descriptors)
-        return [line for line in found if 'descriptors' in line or 'is enough for' in line]
+        return [line for line in found if 'descriptors' in line or 'is too low for' in line]
 
     finding, = findings(memory, descriptors)
     advised = re.search(remedy, finding)[1]
