@@ -10,11 +10,19 @@
 /* The measure_handler of notify/hooks.h. */
 size_t bridge_memory_measure(const bridge_source *source, const char *body, size_t n, size_t *ret_estimate);
 
+/* The handler keeps a copy of the event's headers until the event is settled. */
+void bridge_memory_copy_headers(const cel_notification *n);
+
 /* A delivery from a listener of the route's own begins: move the estimate to the delivery. */
 void bridge_memory_begin(bridge_delivery *d);
 
-/* Charge one route's request for an event of a shared source. Returns false if the memory is lacking; the first route always has the memory. */
-bool bridge_memory_begin_shared(bridge_delivery *d, bool is_first, bool has_task);
+/* Charge one route's request for an event of a shared source. Returns false if the memory is lacking. One route may take the event's estimate,
+ * and always has the memory. */
+bool bridge_memory_begin_shared(bridge_delivery *d, bool takes_estimate, bool has_task);
+
+/* If no route has taken the estimate, one route at a time may borrow the estimate for its request. Release the estimate after the last route. */
+void bridge_memory_borrow_estimate(bridge_delivery *d);
+void bridge_memory_release_estimate(const cel_notification *n);
 
 /* The event waits behind other events of its order key. Only one request of a key exists at a time, so this event's estimate also covers the
  * earlier events. */

@@ -3,6 +3,7 @@
 
 import base64
 import contextlib
+import gzip
 import random
 import re
 import threading
@@ -171,6 +172,50 @@ def test_each_route_of_a_shared_source_is_charged_its_copy(bus, held_api, start)
     poll(lambda: len(held_api.accepted) == 12 * 12, 'all events on all routes')
     print(f'{(bridge.rss_bytes(at_most=True) - idle) / MIB:.1f} of 48 MiB')
     assert bridge.rss_bytes(at_most=True) - idle <= 48 * MIB
+
+
+@pytest.mark.parametrize('mem_max, count, size, to', [(32, 40, 900 * KIB, SET), (128, 300, 50 * KIB, {})], ids=['memory', 'count'])
+def test_a_shared_source_drains_within_mem_max_during_an_alarm(broker, bus, held_api, start, mem_max, count, size, to):
+    bridge = start(mem_max, **{f'shop{i or ""}': {'from': {'queue': 'shop'}, 'to': to} for i in range(6)})
+    idle = bridge.rss_bytes()
+    with contextlib.ExitStack() as alarm:
+        with bridge.suspended():
+            publish(bus, 'shop', [event('held', size, is_dense=False)] * count)
+            alarm.enter_context(broker.memory_alarm())
+        bridge.wait_log('TRANSPORT-BLOCKED')
+        poll(lambda: bridge.lines('MEMORY-FULL') or value(Admin(bridge).metrics(), 'memory_bytes') > 48 * MIB, 'a full source')
+        held_api.release.set()
+        poll(lambda: len(held_api.accepted) == 6 * count, 'all events on all routes')
+    print(f'{(bridge.rss_bytes(at_most=True) - idle) / MIB:.1f} of {mem_max} MiB')
+    assert bridge.rss_bytes(at_most=True) - idle <= mem_max * MIB
+
+
+@pytest.mark.parametrize('body', [gzip.compress(b'x' * 16 * MIB), gzip.compress(b'x' * 10 * MIB)[:-4]], ids=['too large', 'truncated'])
+def test_an_abandoned_decompression_keeps_no_memory(bus, held_api, start, body):
+    bridge = start(32, exports={'concurrency': 12})
+    idle = bridge.rss_bytes()
+    publish(bus, 'exports', [('held', body)] * 12)
+    poll(lambda: held_api.held == [len(body)] * 12, 'all requests')
+    assert bridge.rss_bytes(at_most=True) - idle <= 32 * MIB
+
+
+@pytest.mark.parametrize('settings, headers', [({'concurrency': 400}, {}), ({'concurrency': 400}, {'x-celadon-not-before': 0}), (BLOCKING, {})],
+                         ids=['unordered', 'parked', 'ordered'])
+def test_large_headers_are_charged(bus, held_api, start, settings, headers):
+    bridge = start(32, orders=settings)
+    idle = bridge.rss_bytes()
+    publish(bus, 'orders', [event('held', 200)] * 500, trace='x' * 60 * KIB, **headers)
+    bridge.wait_log('MEMORY-FULL')
+    held_api.release.set()
+    poll(lambda: len(held_api.accepted) == 500, 'all events')
+    print(f'{(bridge.rss_bytes(at_most=True) - idle) / MIB:.1f} of 32 MiB')
+    assert bridge.rss_bytes(at_most=True) - idle <= 32 * MIB
+
+
+def test_headers_do_not_make_the_largest_event_too_large(bus, held_api, start):
+    start(8, orders={})
+    publish(bus, 'orders', [('free', 'x' * MIB)], trace='x' * 100 * KIB)
+    poll(lambda: held_api.accepted == [MIB], 'the event')
 
 
 @pytest.fixture(name='caller')

@@ -309,3 +309,20 @@ def test_a_check_looks_at_a_source_once(bus, api, tmp_path):
     out = run_program('bridge', 'check', tmp_path / 'bridge.yaml', '--online').stdout
     assert out.count('there is no queue "theirs"') == 1
     assert [f'"celadon.dead.{name}" does not exist yet' in out for name in 'abc'] == [True] * 3
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize('data, dead_letters', [([[1]] * 30_000, 2), ('x' * 1_500_000, 1)], ids=['conditions', 'event'])
+def test_a_replay_reaches_every_route_that_could_not_read_the_event(bus, api, start_bridge, share, data, dead_letters):
+    config = share('first', 'second', match=['json:/payload/number eq 1'])
+    bridge = start_bridge(config + 'mem_max: 8MiB\n').ready()
+    bus.publish(notification(1, data=data))
+    poll(lambda: sum(left(bus, 'celadon.dead.first', 'celadon.dead.second')) == dead_letters, 'the dead letters')
+    assert bridge.drain() == 0
+
+    bridge = start_bridge(config).ready()
+    done = run_program('bridge', 'replay', bridge.config_path)
+    assert done.stdout.startswith(f'{dead_letters} replayed'), done
+    api.answered.wait_for(2)
+    assert bridge.drain() == 0
+    assert by_route(api) == {'first': keys(1), 'second': keys(1)}
