@@ -67,7 +67,7 @@ static bool is_to_be_checked(const cel__amqp_channel *channel, const chore *c, r
                 return false;
         if (consumer_of(channel, c->queue))
                 return channel->doubted || (!chore_has(c, QUEUE_DURABLE) && what >= REACH_TRANSIENT) ||
-                       (c->exchange && what == REACH_ALL);
+                       ((c->exchange || chore_has(c, EXCHANGE_PASSIVE)) && what == REACH_ALL);
         return !c->exchange && !chore_has(c, QUEUE_PASSIVE) && what == REACH_ALL;
 }
 
