@@ -78,8 +78,8 @@ class Volumes:
     def __init__(self, instances: Instances) -> None:
         self.instances = instances
 
-    def error(self, ctxt: RequestContext, publisher_id: str, event_type: str, payload: dict[str, str], metadata: dict[str, Any]) -> None:
-        self.instances.put(payload['instance'], 'error')
+    def error(self, ctxt: dict[str, Any], publisher_id: str, event_type: str, payload: dict[str, str], metadata: dict[str, Any]) -> str:
+        return oslo_messaging.NotificationResult.HANDLED if self.instances.mark_failed(payload) else oslo_messaging.NotificationResult.REQUEUE
 
 
 class Service(service.Service):
@@ -91,7 +91,7 @@ class Service(service.Service):
         self.server = oslo_messaging.get_rpc_server(self.agent.transport, AGENTS(server=CONF.host), [self.agent], serializer=Serializer())
         self.listener = oslo_messaging.get_notification_listener(
             oslo_messaging.get_notification_transport(CONF), [oslo_messaging.Target(topic='notifications')], [Volumes(self.agent.instances)],
-            serializer=Serializer(), pool=CONF.host)
+            pool=CONF.host, allow_requeue=True)  # no serializer, whose exception would requeue an event without end
         self.listener.start()
         self.server.start()
         self.tg.add_timer_args(CONF.audit_s, self.agent.audit, stop_on_exception=False)

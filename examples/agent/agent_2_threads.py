@@ -84,8 +84,8 @@ class Volumes:
     def __init__(self, instances: Instances) -> None:
         self.instances = instances
 
-    def error(self, ctxt: RequestContext, publisher_id: str, event_type: str, payload: dict[str, str], metadata: dict[str, Any]) -> None:
-        self.instances.put(payload['instance'], 'error')
+    def error(self, ctxt: dict[str, Any], publisher_id: str, event_type: str, payload: dict[str, str], metadata: dict[str, Any]) -> str:
+        return oslo_messaging.NotificationResult.HANDLED if self.instances.mark_failed(payload) else oslo_messaging.NotificationResult.REQUEUE
 
 
 def main() -> None:
@@ -99,7 +99,7 @@ def main() -> None:
     threading.Thread(target=agent.audit, daemon=True).start()
     listener = oslo_messaging.get_notification_listener(
         oslo_messaging.get_notification_transport(CONF), [oslo_messaging.Target(topic='notifications')], [Volumes(agent.instances)],
-        serializer=Serializer(), pool=CONF.host)
+        pool=CONF.host, allow_requeue=True)  # no serializer, whose exception would requeue an event without end
     listener.start()
     ended = False
     while not ended:

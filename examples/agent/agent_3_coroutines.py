@@ -75,11 +75,11 @@ class Agent:
 
     async def hear_of_volumes(self) -> None:
         """Mark the instance of each lost volume as failed."""
-        async for event in self.bus.notifications(pool=CONF.host, priorities=['error'], serializer=Serializer(), auto_ack=False):
+        async for event in self.bus.notifications(pool=CONF.host, priorities=['error'], auto_ack=False):
             try:
-                async with event.process():  # rejects the event after an exception
-                    if event.event_type == 'volume.lost':
-                        await asyncio.to_thread(self.instances.put, event.payload['instance'], 'error')
+                async with event.process(requeue=True):
+                    if event.event_type == 'volume.lost' and not await asyncio.to_thread(self.instances.mark_failed, event.payload):
+                        event.requeue()
             except Exception:  # else the loop would end
                 LOG.exception('an event has failed')
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The options of the three agents, and their instances: a database with memcached as its cache. Every method here blocks its thread."""
 import sqlite3
+import time
 from typing import Any, Optional
 
 import pymemcache
@@ -11,6 +12,8 @@ CONF = cfg.CONF
 CONF.register_opts([cfg.StrOpt('host', default='compute-1'), cfg.StrOpt('database', default='agent.db'),
                     cfg.StrOpt('memcached', default='localhost:11211'), cfg.IntOpt('audit_s', default=5)])
 log.register_options(CONF)
+LOG = log.getLogger('agent')
+PAUSE_S = 2
 
 
 class Instances:
@@ -28,6 +31,18 @@ class Instances:
     def put(self, name: str, state: str) -> None:
         self._database.execute('REPLACE INTO instances VALUES (?, ?)', (name, state))
         self._ask_cache('delete', name)
+
+    def mark_failed(self, payload: Any) -> bool:
+        """Mark the instance that an event names. Returns False, after a pause, if the event must be requeued."""
+        try:
+            self.put(payload['instance'], 'error')
+        except (KeyError, TypeError, ValueError, OverflowError, sqlite3.InterfaceError, sqlite3.ProgrammingError):
+            LOG.exception('an event names no instance, and is ignored')
+        except sqlite3.Error:
+            LOG.exception('the database has failed, and the event will be requeued')
+            time.sleep(PAUSE_S)  # because the broker redelivers immediately
+            return False
+        return True
 
     def get(self, name: str) -> Optional[str]:
         found = self._ask_cache('get', name)

@@ -5,7 +5,7 @@
     curl -X POST http://127.0.0.1:8000/orders/7/paid
 
 Set HAS_DEAD_LETTER_POLICY=1 once the queues have a dead-letter exchange (docs/openstack/asyncio.md). AMQP cannot see a policy, and without one
-the broker drops a rejected event. So by default every failed event is requeued, and /health reports when such events stall the consumer.
+the broker drops a rejected event. So by default every failed event is retried, and /health reports when such events stall the consumer.
 
 uvicorn handles SIGTERM, so the application must not call celadon.aio.stopped(). uvicorn exits only after the startup and all requests have ended,
 so neither may wait for the broker without a limit."""
@@ -24,12 +24,12 @@ import celadon.aio
 LOG = logging.getLogger('shop')
 HAS_DEAD_LETTER_POLICY = os.environ.get('HAS_DEAD_LETTER_POLICY') == '1'
 TEMPORARY_ERRORS = (ConnectionError, TimeoutError, asyncio.TimeoutError)  # add those of your database
-PREFETCH = 20
+PREFETCH = 20  # also the number of worker tasks
 SEND_S = 2
 PAUSE_S = 5
 STALL_S = 60  # for which a failure counts toward a stall
 
-failed_at: dict[Optional[str], float] = {}  # by message id: the last PREFETCH events that were requeued since the last success
+failed_at: dict[Optional[str], float] = {}  # by message id: the last PREFETCH events that have failed since the last success
 
 
 async def book(payload: Any) -> None:
@@ -42,40 +42,47 @@ def note_failure(event: celadon.aio.Event) -> None:
         del failed_at[min(failed_at, key=failed_at.__getitem__)]
 
 
-async def handle(event: celadon.aio.Event) -> None:
+async def handle(event: celadon.aio.Event, stop: asyncio.Future[None]) -> None:
+    """The event stays unacknowledged between attempts, because a requeue can count toward a quorum queue's delivery limit."""
     async with event.process(requeue=True):
-        try:
-            await book(event.payload)
-            failed_at.clear()
-        except Exception as error:
-            if HAS_DEAD_LETTER_POLICY and not isinstance(error, TEMPORARY_ERRORS):
-                LOG.exception('event %s failed, and is dead-lettered', event.message_id)
-                event.reject()
-            else:
-                LOG.exception('event %s failed, and will be requeued', event.message_id)
+        while not stop.done():
+            try:
+                await book(event.payload)
+                failed_at.clear()
+                return
+            except Exception as error:
+                if HAS_DEAD_LETTER_POLICY and not isinstance(error, TEMPORARY_ERRORS):
+                    LOG.exception('event %s failed, and is dead-lettered', event.message_id)
+                    event.reject()
+                    return
+                LOG.exception('event %s failed, and will be retried', event.message_id)
                 note_failure(event)
-                await asyncio.sleep(PAUSE_S)
-                event.requeue()
+            await asyncio.wait([stop], timeout=PAUSE_S)
+        event.requeue()  # a plain return would acknowledge the event
 
 
-async def consume(bus: celadon.aio.Bus) -> None:
-    tasks = set()  # asyncio keeps only weak references to tasks
+async def work(events: celadon.aio.Notifications, stop: asyncio.Future[None]) -> None:
+    async for event in events:
+        await asyncio.gather(handle(event, stop), return_exceptions=True)  # survives the CancelledError of another task, which process() logs
+
+
+async def consume(bus: celadon.aio.Bus, stop: asyncio.Future[None]) -> None:
     async with bus.notifications(auto_ack=False, prefetch=PREFETCH) as events:
-        async for event in events:
-            task = asyncio.create_task(handle(event))
-            tasks.add(task)
-            task.add_done_callback(tasks.discard)
+        workers = [asyncio.create_task(work(events, stop)) for _ in range(PREFETCH)]
+        await asyncio.wait(workers)  # unlike gather(), wait() does not pass a cancellation on to the workers
 
 
 @contextlib.asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with celadon.aio.connect(os.environ['TRANSPORT_URL'], exchange='shop') as bus:
         app.state.bus = bus
-        app.state.consumer = asyncio.create_task(consume(bus))  # opening a listener waits for the broker
+        stop = asyncio.get_running_loop().create_future()
+        app.state.consumer = asyncio.create_task(consume(bus, stop))  # opening a listener waits for the broker
         try:
             yield
         finally:
             app.state.consumer.cancel()  # the bus still waits for the process() blocks
+            stop.set_result(None)
 
 
 app = FastAPI()

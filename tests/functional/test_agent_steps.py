@@ -256,9 +256,10 @@ def test_a_timer_and_a_listener_go_on_after_a_failure(call, bus, agents, heard, 
     with contextlib.closing(sqlite3.connect(agent.database, isolation_level=None)) as database:
         database.execute('ALTER TABLE instances RENAME TO hidden')
         agent.said.first(lambda line: 'no such table: instances' in line)
+        asyncio.run(notify({'id': 7}, {'instance': name}))
+        agent.said.first(lambda line: 'the event will be requeued' in line)
         database.execute('ALTER TABLE hidden RENAME TO instances')
     begun = len(heard.events)
-    asyncio.run(notify({'id': 7}, {'instance': name}))
     poll(lambda: call(host, 'state', name=name) == 'error', 'a state that the listener has changed')
     assert any("KeyError: 'instance'" in line for line in agent.said.items())
     heard.events.first(lambda event: event[:2] == (host, 'compute.audit'), begun)

@@ -182,6 +182,29 @@ async def test_without_a_policy_the_example_keeps_failing_events_and_reports_the
 
 
 @in_a_loop
+async def test_a_stop_of_the_example_finishes_a_running_booking_and_requeues_the_failed_events(bus, monkeypatch):
+    """Order 0 is running at the stop, order 1 waits for its retry, and order 2 has awaited a cancelled task."""
+    async def book(payload):
+        begun.add(order := payload['order'])
+        if order:
+            raise ConnectionError if order == 1 else asyncio.CancelledError
+        await until(lambda: listeners and listeners[0]._is_finished)
+        ledger.append(order)
+
+    begun, ledger, listeners = set(), [], []
+    shop = load_shop(monkeypatch, bus.notifying_url(), book, has_policy=True)
+    shop.PAUSE_S = 10 * PATIENCE_S
+    async with shop.lifespan(shop.app):
+        await asyncio.gather(*map(shop.report_payment, range(3)))
+        await until(lambda: len(begun) == 3)
+        await asyncio.sleep(0.05)  # no worker task may end
+        listeners.extend(shop.app.state.bus._use().receivers)
+        assert listeners[0]._readers == shop.PREFETCH
+    assert ledger == [0]
+    await asyncio.to_thread(poll, lambda: bus.queue('notifications.info')[:3] == (2, 0, 0), 'two requeued events')
+
+
+@in_a_loop
 async def test_with_a_policy_the_example_dead_letters_failing_events_and_books_them_after_a_move(bus, monkeypatch, caplog):
     """Orders below 45 fail until the repair, and order 45 has one temporary error. The second move is killed while new orders arrive."""
     async def book(payload):

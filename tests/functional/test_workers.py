@@ -1,0 +1,355 @@
+# SPDX-License-Identifier: Apache-2.0
+"""examples/worker.c and examples/worker.py pass the same scenarios, with stock oslo.messaging as the sender and the manual's dead-letter policy.
+
+Scenarios that mostly wait run both workers side by side, each in its own virtual host."""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from parts import PATIENCE_S, FaultServer, FileBus, Publisher, PythonCaller, declared, faults, poll, process, program, run_program
+from parts.example import Example, built_example, wait_for_consumers
+from parts.python_service import PYTHON, driver_environment
+
+ROOT = Path(__file__).parents[2]
+GUIDE = (ROOT / 'docs/openstack/asyncio.md').read_text()
+TUTORIAL = (ROOT / 'docs/c-library/tutorial.md').read_text()
+SOURCE = (ROOT / 'examples/worker.py').read_text()
+POOL, DEAD = 'inventory-events', 'inventory-events.dead'
+LANGUAGES = ['C', 'Python']
+CONCURRENCY, DELIVERY_LIMIT, OUTAGE_S = 4, 20, 60
+
+
+def block_below(heading, page=GUIDE, label=r'\w+'):
+    return re.search(rf'^#+ {heading}\n.*?^```{label}\n(.*?)^```', page, re.MULTILINE | re.DOTALL)[1]
+
+
+def command_of(language):
+    if language == 'C':
+        return [built_example('worker')]
+    if language == 'Python':
+        return [*PYTHON, ROOT / 'examples/worker.py']
+    path = Path(process.make_folder(), 'worker.py')
+    path.write_text(SOURCE[:SOURCE.index('async def consume')] + block_below('Python 3.9 and 3.10') + SOURCE[SOURCE.index('async def main'):])
+    return [*PYTHON, path]
+
+
+def payload_of(message):
+    return json.loads(json.loads(message.body)['oslo.message'])['payload']
+
+
+class Site(contextlib.ExitStack):
+    """A worker with its virtual host, its inventory, and the ledger of the names that were published and created."""
+
+    def __init__(self, bus, language):
+        super().__init__()
+        self.bus, self.language = bus, language
+        self.published, self.created = set(), set()
+        self.rejections = {}  # the POST's status, by name
+        self.delay_s = 0  # between the inventory's work and its response
+        self.api = self.enter_context(FaultServer(self.serve_inventory))
+        self._lock = threading.Lock()
+        definitions, pattern, policy = re.findall("'(.*?)'", block_below('Dead letters'), re.DOTALL)
+        dead, = json.loads(definitions)['queues']
+        bus.bind_queue(dead['name'], 'nova', [], durable=True, arguments=dead['arguments'])
+        bus.set_policy(POOL, pattern, {**json.loads(policy), 'delivery-limit': DELIVERY_LIMIT})
+
+    def serve_inventory(self, visit):
+        while True:
+            request = visit.read()
+            with self._lock:
+                if request.method == 'GET':
+                    status = 200 if request.path.removeprefix('/servers/') in self.created else 404
+                elif (request.path, request.headers['content-type']) != ('/servers', 'application/json'):
+                    status = 400
+                else:
+                    name = json.loads(request.body)['name']
+                    status = self.rejections.get(name, 409 if name in self.created else 201)
+                    if status == 201:
+                        self.created.add(name)
+            visit.pause(self.delay_s)
+            visit.answer(request, status)
+
+    def repair_api(self):
+        self.api.behave(self.serve_inventory)
+
+    def start(self, opts_in=True):
+        variables = {'TRANSPORT_URL': self.bus.url(amqp_durable_queues='true'), 'API_URL': f'{self.api.url}/servers',
+                     'HAS_DEAD_LETTER_POLICY': '1' if opts_in else ''}
+        self.worker = self.enter_context(Example(*command_of(self.language), env={**driver_environment(), **variables}))
+        wait_for_consumers(self.bus, POOL, 1)
+
+    def stop(self, seconds=PATIENCE_S):
+        assert self.worker.stop(seconds) == 0
+        wait_for_consumers(self.bus, POOL, 0)
+
+    def notify(self, payloads, event_type='compute.instance.create.end'):
+        with Publisher(self.bus, durable=True) as publisher:
+            for payload in payloads:
+                publisher.notify(event_type, payload)
+
+    def publish(self, count, rejected_with=None):
+        names = [f'server-{len(self.published) + number}' for number in range(count)]
+        self.published.update(names)
+        if rejected_with:
+            self.rejections.update(dict.fromkeys(names, rejected_with))
+        self.notify({'instance_id': name} for name in names)
+
+    def count_requests(self):
+        return Counter(json.loads(request.body)['name'] if request.body else request.path.removeprefix('/servers/')
+                       for request in self.api.requests.items())
+
+    def wait_for_created(self, count):
+        poll(lambda: len(self.created) >= count, f'{count} servers of the worker in {self.language}', PATIENCE_S + 30)  # 30: the longest backoff
+
+    def wait_for_backoffs(self, seconds):
+        """Wait until each handler has begun a backoff of this length."""
+        poll(lambda: sum(f'retried in {seconds} s' in line for line in self.worker.log.items()) >= CONCURRENCY, 'the backoffs', PATIENCE_S + seconds)
+
+    def balance(self):
+        """Stop the worker when every server exists. No event may be dead-lettered."""
+        self.wait_for_created(len(self.published))
+        self.stop()
+        assert (self.created, self.bus.empty(DEAD)) == (self.published, [])
+
+
+@pytest.fixture(params=LANGUAGES)
+def site(request, bus):
+    with Site(bus, request.param) as site:
+        yield site
+
+
+@pytest.fixture
+def start_sites(broker):
+    def start():
+        sites = []
+        for language in LANGUAGES:
+            bus = broker.vhost()
+            stack.callback(bus.delete)
+            sites.append(stack.enter_context(Site(bus, language)))
+            sites[-1].start()
+        return sites
+
+    with contextlib.ExitStack() as stack:
+        yield start
+
+
+# --- Temporary failures ------------------------------------------------------------------------
+
+@pytest.mark.long
+@pytest.mark.brokers
+def test_an_outage_of_a_minute_loses_nothing_and_a_stop_ends_the_longest_backoff(start_sites):
+    """Two workers run through the outage. Two other workers are stopped in a backoff of 30 s."""
+    running, stopped = start_sites(), start_sites()
+    for site in stopped + running:
+        site.api.behave(faults.answer_with(503))
+        site.publish(3 * CONCURRENCY)
+    running[-1].api.requests.wait_for(1)
+    ends = time.monotonic() + OUTAGE_S
+    for site in stopped:
+        site.wait_for_backoffs(30)
+        site.stop(seconds=25)
+        requeued = site.bus.take(POOL, len(site.published))
+        assert {payload_of(message)['instance_id'] for message in requeued} == site.published
+        assert sum(message.headers.get('x-delivery-count', 0) for message in requeued) <= 2 * CONCURRENCY, 'only the stop may use deliveries'
+    time.sleep(max(0, ends - time.monotonic()))
+    for site in running:
+        assert len(site.count_requests()) == site.bus.queue(POOL).unacked == CONCURRENCY
+        site.repair_api()
+    for site in running:
+        site.balance()
+        assert max(site.count_requests().values()) <= 20
+
+
+@pytest.mark.long
+def test_a_hanging_request_and_other_faults_of_the_api_are_retried(start_sites):
+    """Each fault applies to one connection. A 404 for the POST means a wrong URL, and a redirect does not show that a server exists."""
+    def fail_at_first(site):
+        def answer(status, times=1):
+            return lambda visit: [visit.answer(visit.read(), status, 'Location: /login\r\n') for _ in range(times)]
+
+        remaining = iter([faults.never_answer, faults.reset_unanswered, faults.garbage, answer(302), answer(401), answer(429), answer(404, 2)])
+        return lambda visit: next(remaining, site.serve_inventory)(visit)
+
+    sites = start_sites()
+    for site in sites:
+        site.api.behave(fail_at_first(site))
+        site.publish(3 * CONCURRENCY)
+    for site in sites:
+        site.balance()
+        assert set(site.count_requests()) == site.published
+
+
+# --- Permanent failures ------------------------------------------------------------------------
+
+@pytest.mark.brokers
+def test_rejected_events_are_dead_lettered_while_other_events_arrive_and_can_be_moved_back(site):
+    site.start()
+    assert declared(site.bus)[0][POOL][0] == 'quorum'
+    for status in 400, 422:
+        site.publish(CONCURRENCY + 1, rejected_with=status)
+    site.publish(10)
+    site.wait_for_created(10)
+    poll(lambda: site.bus.queue(DEAD).ready == len(site.rejections), 'the dead letters')
+    assert site.count_requests() == dict.fromkeys(site.published, 2)
+    site.rejections.clear()
+    assert run_program('bus', 'move', '--url', site.bus.url(), DEAD, POOL).returncode == 0
+    site.balance()
+
+
+@pytest.mark.long
+def test_an_invalid_payload_is_dead_lettered_and_another_event_type_is_ignored(site):
+    invalid = [None, 'text', [], {}, *({'instance_id': name} for name in (None, 7, '', '..', 'a/b', 'a?b', 'a\n', 'a\0b', 'ö', 'a' * 65))]
+    site.start()
+    site.notify([{'instance_id': 'deleted'}], 'compute.instance.delete.end')
+    site.notify(invalid)
+    site.publish(1)
+    assert sorted(map(payload_of, site.bus.take(DEAD, len(invalid))), key=repr) == sorted(invalid, key=repr)
+    site.balance()
+    assert (set(site.count_requests()), site.bus.empty(POOL)) == (site.published, [])
+
+
+@pytest.mark.long
+def test_without_the_opt_in_a_rejected_event_is_retried(site):
+    site.bus.delete_policy(POOL)
+    site.start(opts_in=False)
+    site.publish(CONCURRENCY, rejected_with=422)
+    site.wait_for_backoffs(1)
+    site.rejections.clear()
+    site.balance()
+
+
+@pytest.mark.long
+def test_an_existing_server_is_not_created_and_a_conflict_is_a_success(site):
+    site.created.add('existing')
+    site.rejections['raced'] = 409
+    site.start()
+    site.notify([{'instance_id': 'existing'}, {'instance_id': 'raced'}])
+    site.api.answered.wait_for(3)
+    site.stop()
+    assert (site.count_requests(), site.bus.empty(POOL), site.bus.empty(DEAD)) == ({'existing': 1, 'raced': 2}, [], [])
+
+
+# --- Stops, kills and restarts -----------------------------------------------------------------
+
+@pytest.mark.long
+@pytest.mark.brokers
+@pytest.mark.parametrize('site', [*LANGUAGES, 'Python without TaskGroup'], indirect=True)
+def test_sigterm_leaves_the_backlog_and_repeats_no_finished_event(site):
+    """The first stop comes during an outage, and the second stop while requests are in flight."""
+    site.api.behave(faults.answer_with(503))
+    site.start()
+    site.publish(100)
+    site.wait_for_backoffs(1)
+    site.stop()
+    in_the_outage = site.count_requests()
+    assert len(in_the_outage) == CONCURRENCY
+
+    site.delay_s = 0.5
+    site.repair_api()
+    site.start()
+    site.wait_for_created(1)
+    site.stop()
+    assert len(site.created) < len(site.published) / 2
+
+    site.delay_s = 0
+    site.start()
+    site.balance()
+    assert (site.count_requests() - in_the_outage, site.bus.empty(POOL)) == (dict.fromkeys(site.published, 2), [])
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+def test_kill_9_while_events_arrive_loses_nothing(site, rng):
+    site.delay_s = 0.1
+    site.start()
+    with ThreadPoolExecutor() as threads:
+        for _ in range(3):
+            requests = len(site.api.requests) + rng.randrange(1, 20)
+            publishing = threads.submit(site.publish, 20)
+            site.api.requests.wait_for(requests)
+            site.worker.kill()
+            publishing.result()
+            wait_for_consumers(site.bus, POOL, 0)
+            site.start()
+    site.publish(1)  # so that the last worker is running at its stop
+    site.balance()
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+def test_the_workers_continue_after_a_restart_of_the_broker(start_sites, restartable_broker):
+    sites = start_sites()
+    for site in sites:
+        site.delay_s = 1
+        site.publish(60)
+    for site in sites:
+        site.wait_for_created(1)
+    restartable_broker.stop()
+    restartable_broker.start()
+    for site in sites:
+        site.delay_s = 0
+        poll(lambda: site.bus.queue(POOL).ready > 0 or site.created == site.published, 'the recovery of the pool')
+        site.publish(10)
+    for site in sites:
+        site.balance()
+
+
+# --- RPC ---------------------------------------------------------------------------------------
+
+@pytest.mark.long
+@pytest.mark.brokers
+def test_the_next_worker_replies_to_a_call_whose_worker_was_killed(site):
+    def call(name):
+        """The oslo.messaging of Debian 12 cannot call on a broker that denies transient queues."""
+        if site.bus.takes_transient_queues:
+            with contextlib.closing(PythonCaller(site.bus, 'inventory', amqp_durable_queues='true')) as caller:
+                return caller.call('exists', {'name': name}, exchange='openstack', timeout_ms=2000 * PATIENCE_S).result
+        done = run_program('call', '--url', site.bus.url(), '--topic', 'inventory', 'exists', json.dumps({'name': name}))
+        return json.loads(done.stdout) if done.returncode == 0 else None
+
+    site.created.add('existing')
+    site.api.behave(faults.never_answer)
+    site.start()
+    with ThreadPoolExecutor() as threads:
+        calling = threads.submit(call, 'existing')
+        site.api.requests.wait_for(1)
+        site.worker.kill()
+        site.repair_api()
+        site.start()
+        assert (calling.result(), call('missing'), call('../existing')) == (True, False, None)
+
+
+# --- The manual --------------------------------------------------------------------------------
+
+def test_the_guide_shows_the_worker_as_it_is():
+    assert block_below('A worker to copy') in SOURCE
+
+
+@pytest.mark.parametrize('page', [TUTORIAL, GUIDE], ids=LANGUAGES)
+def test_the_commands_of_the_manual_create_a_server(page, tmp_path):
+    def shell(command):
+        return 'bash', '-c', f'{export}; exec {command.rstrip("&")}'
+
+    def has_started():
+        return subprocess.run(shell(call), capture_output=True, text=True, timeout=PATIENCE_S, check=False, **where).stdout == f'{reply}\n'
+
+    console = block_below('A worker to copy', page, 'console').replace('8080', str(process.free_port())).replace('/tmp/', f'{tmp_path}/')
+    export, api, worker, call, reply, notify, printed = (line.removeprefix('$ ') for line in console.splitlines())
+    where = {'cwd': ROOT, 'env': {**driver_environment(), 'PATH': f'{os.path.dirname(program())}:/usr/bin'}}
+    with open(tmp_path / 'output', 'w') as output, Example(*shell(api), stdout=output, **where):
+        with Example(*shell(worker.replace('build/examples/worker', str(built_example('worker')))), **where) as running:
+            poll(has_started, 'a reply')
+            poll(lambda: (pool := FileBus(tmp_path / 'worker.db').queue(POOL)) and pool.consumers, 'the listener')
+            subprocess.run(shell(notify), timeout=PATIENCE_S, check=True, **where)
+            poll(lambda: (tmp_path / 'output').read_text() == f'{printed}\n', 'the POST')
+            assert running.stop() == 0
