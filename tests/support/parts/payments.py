@@ -43,7 +43,7 @@ def recipe(url, api_url):
     """The page's first route, and the route of the diverted account. Only the addresses differ from the pages."""
     config = yaml.safe_load(documented_config(PAGE, url, api_url))
     config['routes'].append(_first_route(DIVERT_TEXT, api_url))
-    config['admin']['listen'] = '127.0.0.1:0'
+    config['admin'] = {'listen': '127.0.0.1:0'}
     return config
 
 

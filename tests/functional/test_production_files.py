@@ -1,0 +1,45 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The files of examples/production agree with each other and with the manual. tests/soak/test_payments.py deploys the files."""
+
+import json
+import re
+import subprocess
+
+import yaml
+
+from parts import run_program
+from parts.production import CHECKLIST, ROOT
+
+EXAMPLE = ROOT / 'examples/production'
+
+
+def test_the_definitions_are_those_of_the_configuration():
+    printed = run_program('bridge', 'definitions', EXAMPLE / 'bridge.yaml', '--user', 'celadon')
+    assert printed.stdout == (EXAMPLE / 'definitions.json').read_text(), printed.stderr
+
+
+def test_the_payments_guide_and_the_checklist_quote_the_files():
+    guide, config = (ROOT / 'docs/guides/payments.md').read_text(), yaml.safe_load((EXAMPLE / 'bridge.yaml').read_text())
+    blocks = list(map(yaml.safe_load, re.findall(r'```yaml\n(.*?)```', guide, re.DOTALL)))
+    assert [route for block in blocks for route in block.pop('routes')] == config['routes'][1:]
+    assert all(block.items() <= config.items() for block in blocks)
+
+    limits = re.findall(r'^\| `(.*\.(?:conf|yaml))` \| `(.*?)`', guide, re.MULTILINE)
+    assert len(limits) == 3 and all(setting in (EXAMPLE / name).read_text() for names, setting in limits for name in names.split('`, `'))
+    quotes = re.findall(r'`([\w.-]+)` has `(.*?)`', CHECKLIST.read_text())
+    assert quotes and all(setting in (EXAMPLE / name).read_text() for name, setting in quotes)
+    assert re.search('^rabbitmqctl set_policy .*', CHECKLIST.read_text(), re.MULTILINE)[0] in (EXAMPLE / 'create-vhost.sh').read_text()
+
+
+def test_only_a_target_of_the_job_that_never_had_metrics_pages(tmp_path):
+    def case(name, pages, series):
+        return {'name': name, 'interval': '1m', 'input_series': [{'series': labels, 'values': values} for labels, values in series.items()],
+                'promql_expr_test': [{'expr': 'count(ALERTS{alertstate="firing"})', 'eval_time': '4m', 'exp_samples': [{'value': 1}] * pages}]}
+
+    up, info = 'up{job="celadon",instance="a"}', 'celadon_bridge_build_info{job="celadon",instance="a"}'
+    tests = [case('never up', True, {up: '0x4'}), case('another program has the port', True, {up: '1x4'}), case('no target', True, {'up{job="other"}': '1x4'}),
+             case('CeladonBridgeDown pages instead', False, {up: '1 0x3', info: '1 stale'}),
+             case('another job', False, {up: '1x4', info: '1x4', 'up{job="other",instance="b"}': '0x4'})]
+    (tmp_path / 'test.yaml').write_text(json.dumps({'rule_files': [str(EXAMPLE / 'target-alerts.yaml')], 'tests': tests}))
+    done = subprocess.run(['promtool', 'test', 'rules', tmp_path / 'test.yaml'], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
