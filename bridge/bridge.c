@@ -184,6 +184,8 @@ static int keep_house(cel_ctx *ctx, bridge *b)
                 r = cel_periodic_start(ctx, scope, &expiries, NULL);
         if (r >= 0)
                 r = cel_periodic_start(ctx, scope, &own_queues, NULL);
+        if (r >= 0 && !b->fleet.generation->config->declares)
+                r = cel_spawn(ctx, scope, "missing queues", bridge_watch_missing_queues, &b->watch, NULL);
         if (r >= 0)
                 cel_await(ctx, cel_stop_future(ctx), NULL);
         cel_scope_cancel(scope);

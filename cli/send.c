@@ -182,8 +182,9 @@ static int publish_message(cel_ctx *ctx, void *arg)
         if (r >= 0)
                 r = cel_publish(ctx, bus, &message, CEL_PUBLISH_MANDATORY);
         if (r == CEL_EUNROUTABLE && !*j->address.exchange)
-                cli_say(&cli_bridge_send, "queue \"%s\" does not exist; declare it first, or add --declare",
-                        j->address.routing_key);
+                cli_say(&cli_bridge_send, "queue \"%s\" does not exist; declare it first%s",
+                        j->address.routing_key,
+                        j->config && !j->config->declares ? "" : ", or add --declare");
         else if (r == CEL_EUNROUTABLE || r == CEL_ENOTFOUND) /* the exchange is not there either */
                 cli_say(&cli_bridge_send,
                         "no queue is bound to exchange \"%s\" with routing key \"%s\": start the bridge once, so that it declares its queues",
@@ -252,7 +253,9 @@ static int send_message(const cli_verb *verb, int argc, char **argv)
         }
         if (j.config_path && bridge_config_load(j.config_path, cli_print_config_error, NULL, &j.config) < 0)
                 return CLI_CONFIG;
-        if (j.config)
+        if (j.config && j.declare && !j.config->declares)
+                cli_say(verb, "%s has \"declare: false\"; remove --declare", j.config_path);
+        else if (j.config)
                 j.route = find_route(verb, &j);
         status = CLI_USAGE;
         if ((j.route || j.url) && read_message(verb, &j)) {

@@ -21,10 +21,14 @@
 #include "bridge/route/delivery.h"
 #include "bridge/route/due_queue.h"
 #include "bridge/route/needs.h"
+#include "bridge/route/predeclared.h"
 #include "bridge/route/queue_type.h"
 #include "bridge/route/source.h"
 
 enum { LOOK_MS = 5 * 60 * 1000, ANSWER_MS_MAX = 2000, GIVEN_BACK_MS = 1000, CHOICE_POLL_MS = 10 };
+enum {
+        IMPORT_LOOK_MS = 10 * 1000
+}; /* with `declare: false`, an operator is about to import a missing queue */
 
 #define LOOK "x-celadon-look" /* marks the test message of ask_for_queue() */
 
@@ -52,6 +56,9 @@ int bridge_own_declare(cel_ctx *ctx, bridge_inlet *inlet)
 {
         const bridge_route *route = inlet->source->route;
         cel_transport *transport = inlet->transport;
+
+        if (route->config->is_predeclared)
+                return bridge_require_queue(ctx, transport, route->own_queue);
         cel_auto(cel_headers) *arguments = NULL;
         int r = make_own_arguments(ctx, inlet, &arguments);
         const cel_queue queue = {.name = route->own_queue, .durable = true, .arguments = arguments};
@@ -112,9 +119,13 @@ static int open_own_queue(cel_ctx *ctx, bridge_inlet *inlet)
         const bridge_route *route = inlet->source->route;
         const bridge_source_kind *kind = &bridge_source_kinds[route->config->from.kind];
         cel_auto(cel_headers) *arguments = NULL;
-        int r = make_own_arguments(ctx, inlet, &arguments);
-        const cel_queue queue = {
-                .name = route->own_queue, .durable = true, .arguments = arguments, .as_it_is = true};
+        bool passive = route->config->is_predeclared;
+        int r = passive ? 0 : make_own_arguments(ctx, inlet, &arguments);
+        const cel_queue queue = {.name = route->own_queue,
+                                 .durable = true,
+                                 .arguments = arguments,
+                                 .as_it_is = true,
+                                 .passive = passive};
 
         if (r < 0)
                 return r;
@@ -173,6 +184,8 @@ static bool is_missed(const bridge_inlet *inlet, cel_time now)
  * other bridges may create the queue later. */
 static void look_for_own_queue(cel_ctx *ctx, bridge_route *route)
 {
+        int64_t look_ms = route->config->is_predeclared ? IMPORT_LOOK_MS : LOOK_MS;
+
         route->from_shared++; /* keeps the route alive during the waits below */
         for (size_t i = 0; i < route->source.inlets_n; i++) {
                 bridge_inlet *inlet = &route->source.inlets[i];
@@ -190,7 +203,7 @@ static void look_for_own_queue(cel_ctx *ctx, bridge_route *route)
                         open_later(ctx, inlet);
                 if (r == CEL_EUNROUTABLE || bridge_needs_is_refusal(r))
                         inlet->look_at = route->config->from.shared || route->isolation
-                                                 ? cel_time_add_ms(cel_ctx_now(ctx), LOOK_MS)
+                                                 ? cel_time_add_ms(cel_ctx_now(ctx), look_ms)
                                                  : CEL_TIME_NEVER;
         }
         if (--route->from_shared == 0)

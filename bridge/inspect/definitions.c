@@ -167,7 +167,7 @@ static int add_route_queues(collection *c, const bridge_park_config *park, const
 
 static int add_target_queue(collection *c, const bridge_entry_config *entry)
 {
-        if (!entry->queue || !entry->declares)
+        if (!entry->queue || !(entry->declares || entry->is_predeclared))
                 return 0;
         return entry->quorum ? add_typed_queue(c, entry->queue, true) : add_queue(c, entry->queue, NULL);
 }

@@ -155,7 +155,7 @@ static const struct {
          offsetof(bridge_broker_view, queues), false},
         {"/api/bindings/%?columns=source,destination,destination_type,routing_key,arguments",
          offsetof(bridge_broker_view, bindings), false},
-        {"/api/exchanges/%?disable_stats=true&columns=name,type,durable",
+        {"/api/exchanges/%?disable_stats=true&columns=name,type,durable,auto_delete,internal",
          offsetof(bridge_broker_view, exchanges), true},
         {"/api/consumers/%?columns=queue,active,channel_details", offsetof(bridge_broker_view, consumers),
          true},

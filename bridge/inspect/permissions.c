@@ -114,9 +114,9 @@ static void grant_outbound_route(grants *g, const bridge_route_config *route)
         else
                 grant_name(g, CONFIGURE | READ, route->dead_letter_queue);
         if (route->dead_letter_copy)
-                grant_target_queue(g, route->dead_letter_copy, true);
+                grant_target_queue(g, route->dead_letter_copy, !route->is_predeclared);
         if (route->from.response_queue)
-                grant_target_queue(g, route->from.response_queue, true);
+                grant_target_queue(g, route->from.response_queue, !route->is_predeclared);
         grant_source(g, &route->from);
 }
 
@@ -147,7 +147,8 @@ json_t *bridge_permissions(const bridge_config *config, const char *vhost, const
         if (config->routes_n > 0) {
                 grant_name(&g, WRITE, DEFAULT_EXCHANGE);
                 grant_prefix(&g, ALL, bridge_park_name(&config->park, "").text);
-                grant_prefix(&g, CONFIGURE | READ, "celadon.try.");
+                if (config->declares)
+                        grant_prefix(&g, CONFIGURE | READ, "celadon.try.");
         }
         for (size_t i = 0; i < config->routes_n; i++)
                 grant_outbound_route(&g, config->routes[i]);
@@ -156,6 +157,6 @@ json_t *bridge_permissions(const bridge_config *config, const char *vhost, const
         if (g.out_of_memory)
                 return NULL;
         return json_pack("{s:s, s:s, s:o, s:o, s:o}", "vhost", vhost, "user", user, "configure",
-                         join_patterns(&g, CONFIGURE), "write", join_patterns(&g, WRITE), "read",
-                         join_patterns(&g, READ));
+                         join_patterns(&g, config->declares ? CONFIGURE : 0), "write",
+                         join_patterns(&g, WRITE), "read", join_patterns(&g, READ));
 }

@@ -5,6 +5,7 @@
 #include "bridge/config/transport_url.h"
 #include "bridge/route/due_queue.h"
 #include "bridge/route/park.h"
+#include "bridge/route/predeclared.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -61,6 +62,8 @@ static int join_link(cel_ctx *ctx, bridge_broker *broker, const bridge_route_con
         if (!users)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         *users = (char *)*users + 1;
+        if (route->is_predeclared)
+                bridge_forbid_declarations(link->transport);
         link->queues_n += queues_n;
         *ret_transport = link->transport;
         return 0;
@@ -194,6 +197,8 @@ int bridge_broker_ready(cel_ctx *ctx, bridge_broker *broker, const bridge_park_c
                 broker->has_ladder = true; /* set first, so that concurrent callers do not declare the
                                             * queues too */
                 r = bridge_park_declare(ctx, broker->transport, park);
+                if (r == CEL_ENOTFOUND && park->is_predeclared) /* only the events that need the queue wait */
+                        r = 0;
                 broker->has_ladder = r >= 0;
         }
         return r;

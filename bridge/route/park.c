@@ -4,6 +4,7 @@
 #include "bridge/config/uses.h"
 #include "bridge/letter/copy.h"
 #include "bridge/letter/parked.h"
+#include "bridge/route/predeclared.h"
 #include "bridge/route/settle.h"
 #include "bridge/route/source.h"
 #include "bridge/yaml/schema.h"
@@ -69,18 +70,21 @@ int bridge_park_each_queue(const bridge_park_config *config, bridge_declaration_
 typedef struct declarer {
         cel_ctx *ctx;
         cel_transport *transport;
+        const bridge_park_config *config;
 } declarer;
 
 static int declare_queue(const cel_queue *queue, void *arg)
 {
         const declarer *d = arg;
 
+        if (d->config->is_predeclared)
+                return bridge_bind_queue(d->ctx, d->transport, queue);
         return cel_transport_declare_queue(d->ctx, d->transport, queue);
 }
 
 int bridge_park_declare(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config)
 {
-        return bridge_park_each_queue(config, declare_queue, &(declarer){ctx, transport});
+        return bridge_park_each_queue(config, declare_queue, &(declarer){ctx, transport, config});
 }
 
 /* An event that is delivered meanwhile goes back to its position immediately. */
@@ -100,7 +104,7 @@ void bridge_park_use(cel_ctx *ctx, cel_transport *transport, const bridge_park_c
 
         if (config->ladder.n == 0)
                 return;
-        describe_due_queue(config, declare_queue, &(declarer){ctx, transport});
+        describe_due_queue(config, declare_queue, &(declarer){ctx, transport, config});
         use_queue(ctx, transport, bridge_park_name(config, BRIDGE_PARK_OVERDUE).text);
         for (size_t i = 0; i < config->ladder.n; i++)
                 use_queue(ctx, transport, bridge_park_rung_name(config, config->ladder.ms[i]).text);
@@ -174,6 +178,14 @@ static int publish_parked(cel_ctx *ctx, const bridge_outgoing *out)
         bridge_inlet *own = d->shared ? bridge_own_inlet(d->route, d->shared->broker) : NULL;
         int r = own && own->unneeded ? own->kind->need(ctx, own) : 0, declared = 0;
 
+        /* A publish to an exchange that is still missing would close the channel, and so duplicate other unconfirmed messages. */
+        if (r >= 0 && d->route->park->is_predeclared && d->route->meter.parks_failing &&
+            *out->message->exchange)
+                r = bridge_bind_queue(
+                        ctx, d->transport,
+                        &(cel_queue){.name = out->queue, .exchange = out->queue, .binding_key = "#"});
+        if (r < 0 && d->route->park->is_predeclared)
+                return r;
         if (r >= 0)
                 r = bridge_publish_copy(ctx, d, d->transport, *out->message, BRIDGE_PROOF_PARKED);
         if ((r == CEL_EUNROUTABLE || r == CEL_ENOTFOUND) && *out->message->exchange)

@@ -28,7 +28,7 @@ typedef int bridge_declaration_fn(const cel_queue *queue, void *arg);
  * Errors: the last error of `fn`; CEL_ENOMEM. */
 int bridge_park_each_queue(const bridge_park_config *config, bridge_declaration_fn *fn, void *arg);
 
-/* Declare all queues for parked events. A queue that the broker refuses does not keep the others from being declared.
+/* Declare all queues for parked events, or with `declare: false` only bind them. A queue that the broker refuses does not keep the others from being declared.
  * Errors: as cel_transport_declare_queue(), of the last one that failed. */
 int bridge_park_declare(cel_ctx *ctx, cel_transport *transport, const bridge_park_config *config);
 

@@ -140,6 +140,8 @@ struct cel__driver {
         int (*inspect_exchange)(cel_ctx *ctx, void *bus, const char *name);
         /* As cel_transport_may_bind(). NULL: everybody may. */
         int (*may_bind)(cel_ctx *ctx, void *bus, const char *queue, const char *exchange);
+        /* As cel__transport_bind(). NULL: only a declaration binds. */
+        int (*bind)(cel_ctx *ctx, void *bus, const cel_queue *binding);
         /* As cel_transport_refuses_transient(). NULL: it never does. */
         int (*refuses_transient)(cel_ctx *ctx, void *bus, bool *ret_refuses);
         /* As cel_publish(); also with these. */

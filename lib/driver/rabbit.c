@@ -694,6 +694,7 @@ const cel__driver cel__rabbit_driver = {
         .inspect = rabbit_inspect,
         .inspect_exchange = rabbit_inspect_exchange,
         .may_bind = rabbit_may_bind,
+        .bind = rabbit_bind_once,
         .refuses_transient = rabbit_refuses_transient,
         .publish = rabbit_publish,
         .name_queue = rabbit_name_queue,

@@ -29,6 +29,15 @@ int rabbit_inspect_exchange(cel_ctx *ctx, void *bus, const char *name)
         return r < 0 ? r : cel__amqp_declare_once(ctx, channel, &exchange);
 }
 
+int rabbit_bind_once(cel_ctx *ctx, void *bus, const cel_queue *binding)
+{
+        cel__amqp_channel *channel;
+        int r = find_channel(ctx, bus, &channel);
+
+        return r < 0 ? r
+                     : cel__amqp_bind(ctx, channel, binding->name, binding->exchange, binding->binding_key);
+}
+
 int rabbit_may_bind(cel_ctx *ctx, void *bus, const char *queue, const char *exchange)
 {
         cel__amqp_channel *channel;

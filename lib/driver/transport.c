@@ -5,6 +5,7 @@
 #include "base/uuid.h"
 #include "driver/driver.h"
 #include "driver/errands.h"
+#include "driver/predeclared.h"
 #include "rt/ctx.h"
 #include "wire/compress.h"
 
@@ -27,6 +28,7 @@ struct cel_transport {
         void *bus;       /* the driver's */
         cel__loop *loop; /* borrowed */
         unsigned holds;
+        bool forbids_declarations;
         cel__list uses;       /* of cel__transport_use.node */
         bool freed;           /* its owner has; whoever holds it last takes it down */
         cel_future *released; /* borrowed; complete when nobody holds it: somebody waits to close it */
@@ -278,9 +280,31 @@ int cel__transport_leave(cel_ctx *ctx, cel__transport_use *use, int r)
         return r < 0 && closed ? fail_closed(ctx) : r;
 }
 
+void cel__transport_forbid_declarations(cel_transport *transport)
+{
+        transport->forbids_declarations = true;
+}
+
+int cel__transport_bind(cel_ctx *ctx, cel_transport *transport, const cel_queue *binding)
+{
+        const cel__driver *driver = transport->driver;
+        cel__transport_use use;
+
+        if (!driver->bind)
+                return 0;
+        int r = cel__transport_enter(ctx, transport, &use);
+        return r < 0 ? r : cel__transport_leave(ctx, &use, driver->bind(ctx, transport->bus, binding));
+}
+
 int cel_transport_declare_queue(cel_ctx *ctx, cel_transport *transport, const cel_queue *queue)
 {
+        bool is_passive = (!queue->name || queue->passive) && (!queue->exchange || queue->exchange_passive);
         cel__transport_use use;
+
+        if (transport->forbids_declarations && !is_passive)
+                return cel_fail(ctx, CEL_EACCESS,
+                                "\"%s\" was not declared, because declarations are turned off",
+                                queue->name ? queue->name : queue->exchange);
         int r = cel__transport_enter(ctx, transport, &use);
 
         if (r < 0)

@@ -2,6 +2,7 @@
 """Sources that are no notifications: queues of others, and bindings."""
 
 import gzip
+import json
 import pathlib
 import re
 import uuid
@@ -13,7 +14,7 @@ from parts.entry import ORDERS
 from parts.rabbitmq import PASSWORD
 
 DEAD = 'celadon.dead.instances'
-DOCUMENT = pathlib.Path(__file__).parents[2] / 'docs' / 'guides/configuration.md'
+DOCUMENT = pathlib.Path(__file__).parents[2] / 'docs' / 'operations/permissions.md'
 
 
 def plain(api, source, **settings):
@@ -184,7 +185,8 @@ def test_a_stream_is_no_source(bus, api, start_bridge):
 
 
 def test_the_rights_that_are_documented_suffice(bus, api, start_bridge):
-    rights = re.search(r"set_permissions -p / celadon '(.*)' '(.*)' '(.*)'", DOCUMENT.read_text(encoding='utf-8')).groups()
+    rights = [json.loads(text) for text in re.findall(r'^ +"(?:configure|write|read)": (".*")', DOCUMENT.read_text(encoding='utf-8'), re.MULTILINE)]
+    assert len(rights) == 3
     api.respond = lambda request: 500 if request.headers['x-celadon-attempt'] == '1' else 400
     declare(bus, 'orders')
     bridge = start_bridge(bridge_config(bus.url(user=bus.add_user(rights), password=PASSWORD), plain(api, {'queue': 'orders'}, hold_max='0s'),

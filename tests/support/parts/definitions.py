@@ -31,9 +31,3 @@ def add_powerless_user(bus, name='bridge'):
     user = f'{bus.name}-{name}'
     bus.broker.change(f'rabbit_auth_backend_internal:add_user(<<"{user}">>, <<"{PASSWORD}">>, <<"test">>)')
     return user, bus.url(user=user, password=PASSWORD)
-
-
-def denials(bus, user):
-    """The lines of the broker's log about permissions that the user lacks."""
-    bus.broker.evaluate('[catch logger_std_h:filesync(Id) || Id <- logger:get_handler_ids()]')
-    return [line for line in bus.broker.log().splitlines() if f"refused for user '{user}'" in line]

@@ -5,7 +5,7 @@
         bus = cluster.vhost()                       # has the checklist's policies
         url = bus.bridge_url(config['routes'])      # TLS, all nodes, and a user with only the manual's permissions for these routes
 
-The policies and the permissions are read from the manual. The test itself uses `bus` as an administrator.
+The policies are read from the manual. The test itself uses `bus` as an administrator.
 """
 
 import itertools
@@ -16,12 +16,12 @@ import shlex
 
 from . import process, releases
 from .cluster import Cluster, ClusterVhost
-from .notify import PRIORITIES
+from .definitions import printed_definitions
+from .entry import entry_config
 from .rabbitmq import PASSWORD
 
 ROOT = pathlib.Path(__file__).parents[3]
 CHECKLIST = ROOT / 'docs/operations/production-checklist.md'
-PERMISSIONS = ROOT / 'docs/guides/configuration.md'
 
 
 def policy_commands(vhost):
@@ -35,47 +35,11 @@ def as_list(value):
     return value if isinstance(value, list) else [value]
 
 
-def _notification_names(settings):
-    topics = as_list(settings.get('topics', settings.get('topic', 'notifications')))
-    queues = [settings['pool']] if 'pool' in settings else [f'{topic}.{priority}' for topic in topics for priority in settings.get('priorities', PRIORITIES)]
-    return {'the queue': queues, 'the exchange': [settings.get('exchange', 'openstack')]}
-
-
-def _rows(route):
-    """Yields the title of each row of the manual's table that applies to a route, with the names for which the row's words stand."""
-    source, target = route['from'], route['to']
-    if 'http' not in source:
-        yield 'every route that consumes', {}
-    for side, section in ('from', source), ('to', target):
-        if 'queue' in section:
-            yield f'`{side}.queue`', {'the queue': as_list(section['queue'])}
-        if 'notifications' in section:
-            yield f'`{side}.notifications`', _notification_names(section['notifications'])
-        if 'rpc' in section:
-            yield f'`{side}.rpc`', {'the exchange': [section['rpc'].get('exchange', 'openstack')], '`TOPIC*`': [section['rpc']['topic'] + '*']}
-    if binding := source.get('binding'):
-        names = {'the queue': [binding['queue']], 'the exchange': [binding['exchange']]}
-        yield '`from.binding`', names
-        if binding.get('declare_exchange'):
-            yield '`from.binding` with `declare_exchange`', names
-    if 'queue' in target and target.get('declare', True):
-        yield '`to.queue` without `declare: false`', {'the queue': [target['queue']]}
-    if 'exchange' in target:
-        yield '`to.exchange`', {'the exchange': [target['exchange']]}
-    if target.get('reply'):
-        yield '`to.reply`', {}
-
-
 def manual_permissions(routes):
-    """The patterns for configure, write and read that the manual's table gives these routes."""
-    section = PERMISSIONS.read_text(encoding='utf-8').partition('### Permissions')[2].partition('\n#')[0]
-    table = {title: cells for title, *cells in (line.strip('| ').split(' | ') for line in section.splitlines() if line.startswith('| '))}
-    allowed = set(), set(), set()
-    for title, names in itertools.chain.from_iterable(map(_rows, routes)):
-        for column, cell in zip(allowed, table[title], strict=True):
-            for word in set(cell.split(', ')) - {'none'}:
-                column.update(names.get(word) or [re.fullmatch('`(.*)`', word)[1]])
-    return ['^(' + '|'.join(re.escape(name).replace(r'\*', '.*') for name in sorted(column)) + ')$' if column else '^$' for column in allowed]
+    """The patterns for configure, write and read that `celadon bridge definitions` prints for these routes at one broker."""
+    routes = [{key: value for key, value in route.items() if key != 'transport'} for route in routes]
+    permissions, = printed_definitions(entry_config('rabbit://broker/', *routes), '--user', 'bridge')['permissions']
+    return [permissions[kind] for kind in ('configure', 'write', 'read')]
 
 
 def _binaries(*words):
