@@ -110,7 +110,10 @@ static int report(cel_ctx *ctx, void *arg)
 {
         step *s = arg;
         bridge_attempts fresh = {0}, *attempts = s->attempts ? s->attempts : &fresh;
-        bridge_delivery d = {.route = s->route, .attempts = *attempts, .flight.sent.at = cel_ctx_now(ctx)};
+        bridge_delivery d = {.route = s->route,
+                             .message = &(cel_message){0},
+                             .attempts = *attempts,
+                             .flight.sent.at = cel_ctx_now(ctx)};
 
         s->outcome.chance = UINT32_MAX;
         s->outcome.retry_after = (bridge_retry_after){.given = s->asked_ms > 0, .ms = s->asked_ms};

@@ -308,6 +308,7 @@ TEST(a_quick_retry_waits_in_memory_on_a_crowded_route_and_frees_its_handler)
         w.route.source = (bridge_source){.inlets = &(bridge_inlet){.listener = &listener}, .inlets_n = 1};
         w.route.retries_waiting = 8; /* half of the concurrency */
         bridge_delivery d = {.route = &w.route,
+                             .message = &(cel_message){0},
                              .wait = {.held_until = cel_time_add_ms(cel_clock_now(w.f.clock), 10000),
                                       .hold = BRIDGE_HOLD_UP_TO_MAX}};
         cel_task *task = fixture_spawn(&w.f, "event", admit_after_500, &d);
