@@ -192,10 +192,11 @@ def large_rpc_request(trial):
     for account in paused * 10:
         trial.publish(account, texts(15) * 50)
     poll(lambda: not any(trial.bus.queue(account.queue).ready for account in paused), 'the prefetch of the paused routes')
+    bridge.wait_log('MEMORY-FULL')
     trial.wait_until_idle(bridge)
     trial.api.release(compute)
     trial.publish(compute, [[[1]] * 20_000])
-    trial.expect_progress(compute)
+    trial.expect_progress(compute, stall_s=5)  # a short wait is safe only while the last release stalls here too
     trial.finish(trial.start_bridge, trial.config(server, *map(trial.route, paused)))
 
 

@@ -17,9 +17,14 @@ from consumers import Api, MeasuredBridge, Program
 from parts import PATIENCE_S, bridge_config, poll, process
 
 IDLE_S = 0.5
-IDLE_CPU_US = 2000
+IDLE_CPU_S = 0.002
 IDLE_ROUNDS_MAX = 20
 LOG_LINES_MAX = 15
+
+
+def cpu_seconds(child):
+    """Includes threads that have ended, and works until the process is reaped. The clock's id is that of clock_getcpuclockid(), which Python lacks."""
+    return time.clock_gettime(~child.pid << 3 | 2)
 
 
 class Trial:
@@ -105,17 +110,18 @@ class Trial:
 
     @contextlib.contextmanager
     def stopping(self, consumer):
-        """Record the costs of a process, and send SIGTERM. After the block, wait for the exit. A process that does not exit is killed."""
+        """Send SIGTERM, wait for the exit after the block, and record the costs. A process that does not exit is killed."""
         child, figures = consumer.process, self.figures
         if child.poll() is None:
             figures['copies'] += consumer.copies()
-            figures['cpu'] += process.cpu_us(child.pid) / 1e6
             figures['memory'] = max(figures['memory'], process.rss_bytes(child.pid, at_most=True) / 2**20)
         begun = time.monotonic()
         child.send_signal(signal.SIGTERM)
         yield
         process.wait_end(child, 2 * PATIENCE_S)
         figures['stop'] = max(figures['stop'], time.monotonic() - begun)
+        if child.returncode is None:
+            figures['cpu'] += cpu_seconds(child)
         consumer.close()
         self._running.remove(consumer)
         figures['exit'] = figures['exit'] or child.returncode
@@ -131,13 +137,13 @@ class Trial:
     def wait_until_idle(self, bridge):
         """Let a bridge prefetch and send as many events as it can. The requests that the API then holds count as handlers at once."""
         for _ in range(IDLE_ROUNDS_MAX):
-            before = bridge.cpu_us()
+            before = cpu_seconds(bridge.process)
             time.sleep(IDLE_S)
-            if bridge.cpu_us() - before < IDLE_CPU_US:
+            if cpu_seconds(bridge.process) - before < IDLE_CPU_S:
                 break
         self.figures['handlers'] = max(self.figures['handlers'], self.api.held())
 
-    def _wait_while_progressing(self, accounts, count):
+    def _wait_while_progressing(self, accounts, count, stall_s):
         """Returns the number of finished events, and the number that was expected."""
         accounts = accounts or self._accounts.values()
         count = count or sum(len(account.ids) for account in accounts)
@@ -146,7 +152,7 @@ class Trial:
             if finished > known:
                 known, progressed_at = finished, time.monotonic()
             quiet_s = time.monotonic() - progressed_at
-            if quiet_s > self._stall_s:
+            if quiet_s > stall_s:
                 break
             time.sleep(min(0.1 + quiet_s, 1))
             if quiet_s > IDLE_S:
@@ -154,19 +160,20 @@ class Trial:
                     account.take_letters()
         return finished, count
 
-    def expect_progress(self, *accounts, count=None):
+    def expect_progress(self, *accounts, count=None, stall_s=None):
         """Wait until `count` events of these accounts are delivered or dead-lettered; by default, all events of all accounts. Otherwise record a stall."""
-        finished, count = self._wait_while_progressing(accounts, count)
+        stall_s = stall_s or self._stall_s
+        finished, count = self._wait_while_progressing(accounts, count, stall_s)
         if finished < count:
             self.figures['stalls'] += 1
-            self.notes.append(f'{self._build.name} stalled for {self._stall_s:.0f} s after {finished} of {count} events')
+            self.notes.append(f'{self._build.name} stalled for {stall_s:.0f} s after {finished} of {count} events')
 
     def finish(self, start_successor, *arguments):
         """Stop all processes, let a successor drain the queues, and count the events."""
         self.api.release()
         self.stop_all()
         start_successor(*arguments)
-        self._wait_while_progressing((), None)
+        self._wait_while_progressing((), None, self._stall_s)
         self.stop_all()
         remains = Remains(self.bus)
         for account in self._accounts.values():

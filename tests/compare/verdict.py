@@ -4,7 +4,9 @@
 from typing import NamedTuple
 
 # Worse outcomes that are intended: {(base commit with 8 digits, scenario, outcome): reason}. The upgrade page must explain each entry.
-INTENDED = {}
+INTENDED = {
+    ('bc55bd97', 'large-rpc-request', 'stalls'): 'small events may use a part of the memory that the largest request needs',
+}
 
 COST_FACTOR = 1.5
 FAILS, IS_INTENDED, COSTS_MORE = '!', '~', '*'
