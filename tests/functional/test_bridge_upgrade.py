@@ -12,7 +12,7 @@ from parts import PATIENCE_S, Admin, RabbitMQ, bridge_config, poll, process, pro
 from parts.production import ROOT
 from parts.rabbitmq import OWNER, Realm, Vhost
 
-RELEASES = {'0.3': '234d3ecf', '0.4': 'ace671d0', '0.5': '79f5f087', '0.6': 'bc55bd97'}
+RELEASES = {'0.3': '234d3ecf', '0.4': 'ace671d0', '0.5': '79f5f087', '0.6': 'bc55bd97', '0.7': '07116fdc'}
 
 
 def move_messages(old, new):
@@ -58,7 +58,7 @@ def test_the_bridge_goes_on_when_a_newer_broker_takes_the_place_of_an_old_one(br
 
 @pytest.mark.brokers
 @pytest.mark.long
-@pytest.mark.parametrize('before, after', [('0.6', 'this'), ('0.5', 'this'), ('0.4', 'this'), ('0.3', 'this'), ('this', '0.6')])
+@pytest.mark.parametrize('before, after', [*((release, 'this') for release in RELEASES), ('this', '0.7'), ('this', '0.6')])
 def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, start_bridge, before, after):
     """One version fills the source, delay, due, overdue, backlog and dead-letter queues, and the other version empties them."""
     first, second = (program() if version == 'this' else released_program(RELEASES[version]) for version in (before, after))
@@ -117,8 +117,8 @@ def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, sta
 
 @pytest.mark.brokers
 @pytest.mark.long
-def test_the_last_release_consumes_a_quorum_pool_with_the_manuals_url_options(bus, api, start_bridge):
-    options = re.search('the URL options `(.*?)`', (ROOT / 'docs/operations/upgrading.md').read_text(encoding='utf-8'))[1]
+def test_release_0_6_consumes_a_quorum_pool_with_the_manuals_url_options(bus, api, start_bridge):
+    options = re.search('the URL options `(.*?)`', (ROOT / 'docs/operations/older-upgrades.md').read_text(encoding='utf-8'))[1]
     with_quorum = route(api.url)
     with_quorum['from']['notifications']['quorum'] = True
     assert start_bridge(bridge_config(bus.url(), with_quorum)).ready().drain() == 0

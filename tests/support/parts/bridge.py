@@ -31,8 +31,8 @@ def program():
     raise FileNotFoundError(f'no program `celadon` in {build}: build it first, or set CELADON_BUILD')
 
 
-def released_program(commit='bc55bd97'):
-    """The program of a release, by default the last one, 0.6.0. The first call on a machine builds it."""
+def released_program(commit='07116fdc'):
+    """The program of a release, by default the last one, 0.7.0. The first call on a machine builds it."""
     done = subprocess.run([pathlib.Path(__file__).parents[3] / 'tools/build-release', commit], capture_output=True, text=True, check=False)
     if done.returncode == 2:
         raise unittest.SkipTest(done.stderr.strip())
