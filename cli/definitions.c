@@ -9,6 +9,8 @@
 
 #include <string.h>
 
+enum { PATTERN_BYTES_MAX = 1024 }; /* of a permission, in RabbitMQ 4.3 */
+
 typedef struct job {
         const char *path, *user, *broker, *vhost;
         bool json;
@@ -18,6 +20,22 @@ static int report_no_memory(void)
 {
         cli_say(&cli_bridge_definitions, "out of memory");
         return CLI_OUTPUT;
+}
+
+/* Only the operator knows which wider pattern is acceptable. `permissions` may be NULL. */
+static void warn_of_long_patterns(const json_t *permissions)
+{
+        static const char *const kinds[] = {"configure", "write", "read"};
+
+        for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+                size_t bytes = json_string_length(json_object_get(permissions, kinds[i]));
+
+                if (bytes > PATTERN_BYTES_MAX)
+                        cli_say(&cli_bridge_definitions,
+                                "the pattern for \"%s\" has %zu bytes, but RabbitMQ 4.3 accepts only %d: before the import, "
+                                "replace similar names by their prefix, such as orders-.*",
+                                kinds[i], bytes, PATTERN_BYTES_MAX);
+        }
 }
 
 static int print_for_vhost(const job *j, const bridge_config *config, const char *vhost)
@@ -33,6 +51,7 @@ static int print_for_vhost(const job *j, const bridge_config *config, const char
                                  json_pack("[o]", bridge_permissions(config, vhost, j->user))) < 0))
                 return report_no_memory();
         cli_put_json(stdout, definitions, j->json ? JSON_COMPACT : JSON_INDENT(2));
+        warn_of_long_patterns(json_array_get(json_object_get(definitions, "permissions"), 0));
         return EXIT_SUCCESS;
 }
 

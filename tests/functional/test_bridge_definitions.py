@@ -105,6 +105,22 @@ def test_the_permissions_cover_own_names_by_prefix_and_nothing_else():
     assert {name: ''.join(kind[0] for kind in ('configure', 'write', 'read') if re.search(permissions[kind], name)) for name in expected} == expected
 
 
+def test_a_warning_names_exactly_the_patterns_that_are_too_long_for_the_broker(newest_bus):
+    user, url = add_powerless_user(newest_bus)
+
+    def print_with_last_queue(name):
+        queues = [letter * 200 for letter in 'abcd'] + [name]
+        return run_definitions(bridge_config(url, *(outbound(queue[0], {'queue': queue}) for queue in queues), park=PARK), '--user', user)
+
+    spare = 1024 - len(json.loads(print_with_last_queue('e').stdout)['permissions'][0]['read'])
+    longest, too_long = print_with_last_queue('e' * (1 + spare)), print_with_last_queue('e' * (2 + spare))
+
+    assert longest.stderr == '' and '"read" has 1025 bytes' in too_long.stderr
+    import_definitions(newest_bus, json.loads(longest.stdout))
+    with pytest.raises(RuntimeError, match='pattern_too_long'):
+        import_definitions(newest_bus, json.loads(too_long.stdout))
+
+
 def test_names_of_oslo_messaging_peers_are_left_out_and_auto_means_quorum():
     definitions = printed_definitions(entry_config(
         'rabbit://host/', outbound('rpc', {'rpc': {**RPC, 'server': 'one'}}), outbound('events', {'notifications': {'durable': True}}),

@@ -110,7 +110,7 @@ def test_a_configuration_of_the_manual_works_with_its_printed_permissions(text, 
         reject_and_replay(bridge, buses[route.get('transport', 'default')], api, route)
     if routes:
         succeed('dead-letters', 'purge', bridge.config_path, '--all', '--yes')
-    succeed('doctor', bridge.config_path)
+    assert 'notifications.sample' not in succeed('doctor', bridge.config_path)  # no permission is asked for on unrelated queues
     assert bridge.drain() == 0
     assert not [line for line in bridge.log.items() if 'ACCESS_REFUSED' in line.raw or line.id in ('BRIDGE-ROUTE-WAITS', 'TRANSPORT-AS-IT-IS')]
 

@@ -17,7 +17,7 @@ def run_definitions(config, *flags):
 
 def printed_definitions(config, *flags):
     done = run_definitions(config, *flags)
-    assert (done.returncode, done.stderr) == (0, ''), done.stderr
+    assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
 
