@@ -31,7 +31,7 @@ enum { KIB = 1024, MIB = 1024 * KIB, MEM_MAX = 8 * MIB, TIMEOUT_MS = 5000, CLIEN
 typedef struct inbound {
         fixture f;
         bus broker;
-        const char *route;
+        bridge_config *config; /* owned by `fleet` */
         bridge_fleet fleet;
         bridge_entries *entries;
         bridge_http_server *server;
@@ -46,14 +46,9 @@ typedef struct inbound {
 static int open_inbound(cel_ctx *ctx, void *arg)
 {
         inbound *t = arg;
-        char text[512];
         cel_listener *listener;
 
-        snprintf(
-                text, sizeof(text),
-                "transport: memory://\nmem_max: 8MiB\nhttp: {listen: '127.0.0.1:0'}\nroutes: [{name: a, %s}]\n",
-                t->route);
-        CHECK_INT(bridge_fleet_open(ctx, test_parse_config(text, ""), &t->fleet), 0);
+        CHECK_INT(bridge_fleet_open(ctx, t->config, &t->fleet), 0);
         CHECK_INT(bridge_entries_open(ctx, &t->fleet, &t->entries), 0);
         cel_transport_close(ctx, t->entries->outlets->transport);
         t->entries->outlets->transport = CEL_TAKE(t->broker.transport);
@@ -77,11 +72,18 @@ static int close_inbound(cel_ctx *ctx, void *arg)
 
 static void inbound_init(inbound *t, const char *route)
 {
+        char text[512];
+
         *t = (inbound){.f = fixture_new(),
-                       .route = route,
+
                        .folder = "/tmp/celadon-test-XXXXXX",
                        .address.sun_family = AF_UNIX};
         setenv("CELADON_TEST_SECRET", "a secret", 1);
+        snprintf(
+                text, sizeof(text),
+                "transport: memory://\nmem_max: 8MiB\nhttp: {listen: '127.0.0.1:0'}\nroutes: [{name: a, %s}]\n",
+                route);
+        t->config = test_parse_config(text, "");
         CHECK(mkdtemp(t->folder) != NULL);
         snprintf(t->address.sun_path, sizeof(t->address.sun_path), "%s/socket", t->folder);
         bus_init(&t->broker, &t->f);
