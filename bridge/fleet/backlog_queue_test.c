@@ -16,7 +16,9 @@ TEST(a_declaration_that_another_event_has_withdrawn_is_not_a_failure)
 {
         fixture f = fixture_new();
         bus b;
-        bridge_route route = {.own_queue = (char *)"celadon.park.for.a", .source.route = &route};
+        bridge_route route = {.config = &(bridge_route_config){0},
+                              .own_queue = (char *)"celadon.park.for.a",
+                              .source.route = &route};
 
         bus_init(&b, &f);
         bridge_inlet inlet = {
