@@ -3,6 +3,7 @@
 #include "bridge/route/order.h"
 #include "bridge/route/test_route.h"
 #include "fixture.h"
+#include "log_count.h"
 #include "test.h"
 
 #include <stdio.h>
@@ -208,6 +209,7 @@ static int wait_turn(cel_ctx *ctx, void *arg)
         if (r >= 0)
                 r = cel_await(ctx, one->done, NULL);
         bridge_order_leave(&d);
+        CHECK(d.block.place.turn == NULL);
         return r;
 }
 
@@ -230,6 +232,22 @@ TEST(events_without_a_key_wait_for_nobody)
         CHECK_RESULT(a, 0);
         cel_future_unref(first.done);
         cel_future_unref(second.done);
+        world_fini(&w);
+}
+
+TEST(only_events_that_lack_a_field_of_the_order_key_are_counted)
+{
+        world w;
+        waiter keyed = {&w, "key", NULL};
+
+        world_init(&w, BRIDGE_ORDER_KEY);
+        CHECK_INT(cel_future_new(&keyed.done), 0);
+        cel_future_complete(keyed.done, 0, NULL);
+        CHECK_RESULT(fixture_spawn(&w.f, "with a key", wait_turn, &keyed), 0);
+        CHECK_INT(w.route.meter.order_key_missing, 0);
+        CHECK_RESULT(fixture_spawn(&w.f, "without a key", wait_turn, &(waiter){&w, "", keyed.done}), 0);
+        CHECK_INT(w.route.meter.order_key_missing, 1);
+        cel_future_unref(keyed.done);
         world_fini(&w);
 }
 
@@ -325,4 +343,77 @@ TEST(without_an_order_no_event_blocks_another)
         world_init(&w, BRIDGE_ORDER_NONE);
         CHECK_INT(block_for(&b, 3600 * 1000, true).step, BRIDGE_STEP_AGAIN);
         world_fini(&w);
+}
+
+TEST(the_log_reports_once_that_a_blocking_event_is_retried_without_a_limit)
+{
+        world w;
+        blocking b = {.w = &w, .d.route = &w.route};
+
+        world_init(&w, BRIDGE_ORDER_KEY);
+        w.config.flow.on_block = BRIDGE_BLOCK_WAIT;
+        log_count_begin("BRIDGE-ORDER-BLOCKED");
+        for (unsigned i = 0; i < 4; i++)
+                CHECK_INT(block_for(&b, 300, true).step, BRIDGE_STEP_AGAIN);
+        CHECK_INT(log_count_end(), 1);
+        CHECK_INT(w.route.shut, 0);
+        world_fini(&w);
+}
+
+/* Later events of a failing key are dead-lettered sooner. With `order: queue`, that would affect every event. */
+TEST(a_blocked_event_marks_its_key_as_failing_but_never_the_whole_queue)
+{
+        for (unsigned has_keys = 0; has_keys < 2; has_keys++) {
+                world w;
+                blocking b = {.w = &w,
+                              .d = {.route = &w.route, .block = {.place.taken = true, .history.status = 500}},
+                              .decision = {.step = BRIDGE_STEP_GIVE_UP, .is_at_block_max = true}};
+
+                world_init(&w, has_keys ? BRIDGE_ORDER_KEY : BRIDGE_ORDER_QUEUE);
+                CHECK_RESULT(fixture_spawn(&w.f, "block", block, &b), 0);
+                CHECK_INT(bridge_order_is_failing(&b.d), has_keys);
+                world_fini(&w);
+        }
+}
+
+/* --- The delivery limit ----------------------------------------------------------------------- */
+
+TEST(only_an_ordered_event_that_cannot_be_delivered_is_dead_lettered_near_the_delivery_limit)
+{
+        enum trouble { HEALTHY, FAILING, NOT_DIVERTING, PAUSED, BREAKER_OPEN };
+        static const struct {
+                bool is_ordered;
+                unsigned limit, count;
+                enum trouble trouble;
+                bool is_at_limit;
+        } rows[] = {
+                {true, 20, 18, FAILING, true},   {true, 20, 18, NOT_DIVERTING, true},
+                {true, 20, 18, PAUSED, true},    {true, 20, 18, BREAKER_OPEN, true},
+                {true, 20, 18, HEALTHY, false},  {true, 20, 17, FAILING, false},
+                {true, 0, 18, FAILING, false},   {true, 1, 0, FAILING, false},
+                {false, 20, 18, FAILING, false},
+        };
+
+        for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+                enum trouble trouble = rows[i].trouble;
+                const bridge_route_config config = {
+                        .flow = {.order = rows[i].is_ordered ? BRIDGE_ORDER_KEY : BRIDGE_ORDER_NONE,
+                                 .delivery_limit = rows[i].limit}};
+                bridge_route route = {.config = &config,
+                                      .failures = trouble == FAILING,
+                                      .paused = trouble == PAUSED,
+                                      .breaker.state = trouble == BREAKER_OPEN ? BRIDGE_BREAKER_OPEN
+                                                                               : BRIDGE_BREAKER_CLOSED};
+                cel_auto(cel_headers) *headers = NULL;
+
+                CHECK_INT(cel_headers_new(&headers), 0);
+                CHECK_INT(cel_headers_set_int(headers, "x-delivery-count", rows[i].count), 0);
+                const cel_notification n = {.raw = &(cel_message){.headers = headers, .redelivered = true}};
+                const bridge_delivery d = {.route = &route,
+                                           .notification = &n,
+                                           .block = {.place.taken = rows[i].is_ordered,
+                                                     .moves_failed = trouble == NOT_DIVERTING}};
+
+                CHECK_INT(bridge_order_is_at_delivery_limit(&d), rows[i].is_at_limit);
+        }
 }

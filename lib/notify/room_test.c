@@ -463,6 +463,8 @@ TEST(a_compressed_message_counts_with_what_it_says)
         deliver_message(&w, &message);
         deliver_message(&w, &message);
         CHECK_INT(w.handled, 1);
+        /* The waiting message is charged only for its compressed body. */
+        CHECK_INT(cel__buf_used(&cel__intake_first(&w.listener->intake)->plain), 0);
         open_gate(&w);
         CHECK_STR(w.settled, "aa");
         world_fini_with_limit(&w, memory);
@@ -519,4 +521,104 @@ TEST(waiting_bodies_and_handlers_leave_memory_for_each_other)
         CHECK_INT(fill_limit(&bodies_first, CEL__MEMORY_HANDLED, cel__memory_for_message(BODY_BYTES)), 3);
         CHECK_INT(fill_limit(&handlers_first, CEL__MEMORY_HANDLED, cel__memory_for_message(BODY_BYTES)), 5);
         CHECK_INT(fill_limit(&handlers_first, CEL__MEMORY_WAITING, BODY_BYTES), 2);
+}
+
+/* --- Dropped bodies --------------------------------------------------------------------------- */
+
+/* Deliver a large message while another listener holds all memory, which that listener frees after `ms`. The loop has not
+ * noticed the free memory yet when this function returns. */
+static void deliver_without_memory(world *w, cel_memory_limit *memory, bool redelivered, int64_t ms)
+{
+        const char *text = make_long(LARGE_BYTES, text_value);
+
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, LIMIT_BYTES, 0);
+        deliver_message(w,
+                        &(cel_message){.body = text, .body_bytes = strlen(text), .redelivered = redelivered});
+        fixture_advance_ms(&w->f, ms);
+        cel__memory_hold(memory, CEL__MEMORY_HANDLED, 0, LIMIT_BYTES);
+}
+
+TEST(a_message_that_is_fetched_again_may_wait_for_another_five_minutes)
+{
+        cel_memory_limit *memory;
+        world w;
+
+        world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        deliver_without_memory(&w, memory, false, CEL__INTAKE_MS_MAX - 1);
+        open_gate(&w);
+        deliver_without_memory(&w, memory, true, CEL__INTAKE_MS_MAX - 1);
+        CHECK_STR(w.settled, "q-");
+        world_fini_with_limit(&w, memory);
+}
+
+static bool is_always_urgent(const cel_message *message, void *arg)
+{
+        (void)message, (void)arg;
+        return true;
+}
+
+TEST(an_urgent_message_starts_without_memory_if_no_handler_runs)
+{
+        cel_memory_limit *memory;
+        world w;
+
+        world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        w.listener->hooks.is_urgent = is_always_urgent;
+        deliver_without_memory(&w, memory, false, 0);
+        open_gate(&w);
+        deliver_without_memory(&w, memory, true, 0);
+        CHECK_STR(w.settled, "qa");
+        world_fini_with_limit(&w, memory);
+}
+
+TEST(only_a_redelivered_message_can_be_urgent)
+{
+        world w;
+
+        world_init(&w, 1);
+        w.listener->hooks.is_urgent = is_always_urgent;
+        cel_notification_listener_pause(w.listener);
+        open_gate(&w);
+        deliver(&w, "one", false);
+        deliver(&w, "two", true);
+        CHECK_STR(w.settled, "-a");
+        world_fini(&w);
+}
+
+TEST(a_listener_does_not_resubscribe_under_a_running_handler_and_does_not_ask_for_that_in_a_pause)
+{
+        cel_memory_limit *memory;
+        world w;
+
+        CHECK_INT(cel_memory_limit_new(LIMIT_BYTES, &memory), 0);
+        world_init_as(&w, &(cel_notification_listener_options){
+                                  .memory = memory, .in_order = true, .resubscribe_for_bodies = true});
+        deliver(&w, "one", false);
+        deliver_without_memory(&w, memory, false, 0);
+        fixture_settle(&w.f);
+        CHECK_INT(w.incarnation, 0);
+        CHECK(cel_notification_listener_backlog(w.listener).needs_resubscribe);
+        cel_notification_listener_pause(w.listener);
+        CHECK(!cel_notification_listener_backlog(w.listener).needs_resubscribe);
+        CHECK(!cel_notification_listener_backlog(w.listener).lacks_memory);
+        open_gate(&w);
+        world_fini_with_limit(&w, memory);
+}
+
+TEST(a_dropped_message_is_fetched_again_only_when_its_headers_fit_too)
+{
+        cel_auto(cel_headers) *headers = NULL;
+        cel_memory_limit *memory;
+        world w;
+
+        CHECK_INT(cel_headers_new(&headers), 0);
+        CHECK_INT(cel_headers_set_str(headers, "x", make_long(4000, text_value)), 0);
+        world_init_with_limit(&w, LIMIT_BYTES, &memory);
+        deliver(&w, "one", false);
+        w.listener->intake.bytes_max = w.listener->intake.bytes + 1000;
+        deliver_message(&w, &(cel_message){.headers = headers, .body = "{}", .body_bytes = 2});
+        CHECK_STR(w.settled, "--");
+        open_gate(&w);
+        CHECK_STR(w.settled, "aq");
+        world_fini_with_limit(&w, memory);
 }

@@ -38,9 +38,21 @@ static int bus_declare(cel_ctx *ctx, void *arg, const cel_queue *queue)
 {
         bus *b = arg;
 
-        snprintf(b->declared[b->declared_n++], sizeof(b->declared[0]), "%s%s%s%s", queue->exchange,
-                 queue->name ? " " : "", queue->name ? queue->name : "", queue->fanout ? " (fanout)" : "");
+        snprintf(b->declared[b->declared_n++], sizeof(b->declared[0]), "%s%s%s%s",
+                 queue->exchange ? queue->exchange : "", queue->name ? " " : "",
+                 queue->name ? queue->name : "", queue->fanout ? " (fanout)" : "");
+        b->delivery_limit = 0;
+        cel_headers_get_int(queue->arguments, "x-delivery-limit", &b->delivery_limit);
         return wait_up(ctx, b);
+}
+
+static int bus_inspect(cel_ctx *ctx, void *arg, const char *name, cel_queue_state *ret_state)
+{
+        const bus *b = arg;
+
+        (void)ctx, (void)name;
+        *ret_state = b->queue_state;
+        return b->inspect_error;
 }
 
 static void keep_published(bus *b, unsigned n, const cel_message *message, unsigned flags)
@@ -180,6 +192,7 @@ static const cel__driver bus_driver = {.scheme = "test",
                                        .close = bus_close,
                                        .free = bus_free,
                                        .declare = bus_declare,
+                                       .inspect = bus_inspect,
                                        .publish = bus_publish,
                                        .subscribe = bus_subscribe,
                                        .consumes = bus_consumes,

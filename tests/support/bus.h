@@ -37,8 +37,11 @@ typedef struct bus {
         unsigned connects_failing;            /* attempts to connect, at once */
         char declared[BUS_MESSAGES_MAX][300]; /* "exchange", "exchange (fanout)" or "exchange queue" */
         unsigned declared_n;
-        cel_future *agrees; /* stopping waits for it; NULL: it need not */
-        char deleted[256];  /* the last queue that was */
+        int64_t delivery_limit;      /* of the last declaration; 0: it has none */
+        cel_queue_state queue_state; /* of every queue */
+        int inspect_error;           /* of every passive declare */
+        cel_future *agrees;          /* stopping waits for it; NULL: it need not */
+        char deleted[256];           /* the last queue that was */
         bus_subscription subscriptions[BUS_SUBSCRIPTIONS_MAX];
         unsigned subscriptions_n;
 
