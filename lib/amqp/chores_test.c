@@ -420,6 +420,31 @@ TEST(a_durable_queue_is_not_looked_for_while_it_is_consumed)
         world_fini(&w);
 }
 
+static int declare_for_passive_binding(cel_ctx *ctx, void *arg)
+{
+        cel_queue queue = graves;
+
+        queue.exchange_passive = queue.exchange_awaited = true;
+        return cel__amqp_declare(ctx, &((world *)arg)->channel, &queue);
+}
+
+TEST(the_queue_of_a_passive_binding_is_checked_while_it_is_consumed)
+{
+        char text[TEXT_BYTES];
+        world w;
+
+        world_init(&w);
+        fixture *f = &w.connection.f;
+        fixture_act(f, FIXTURE_TASK, "declare", declare_for_passive_binding, &w);
+        fixture_act(f, FIXTURE_TASK, "consume", consume_graves, &w);
+        fixture_act(f, FIXTURE_TASK, "supervisor", supervise, &w.connection.amqp);
+        granted(&w, 1, text);
+        fixture_advance_ms(f, SOON_MS);
+        fixture_act(f, FIXTURE_TASK, "checks", look_after, &w.connection.amqp);
+        CHECK_STR(granted(&w, 2, text), "AMQP_CHANNEL_OPEN_METHOD AMQP_QUEUE_DECLARE_METHOD ");
+        world_fini(&w);
+}
+
 TEST(a_queue_that_knows_nothing_of_its_consumer_is_consumed_anew)
 {
         char text[TEXT_BYTES];
