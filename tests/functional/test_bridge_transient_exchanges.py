@@ -71,9 +71,13 @@ def test_another_route_polls_after_a_reload_has_removed_the_polling_route(bus, a
 def test_a_binding_does_not_keep_a_pool_from_restoring_their_exchange(bus, api, start_bridge):
     if not bus.takes_transient_queues:
         pytest.skip('pools restore no exchange on this broker')
-    site = Diagnosed(bus, api.url, *(binding(name) for name in 'abc'), POOL)
+    site = Diagnosed(bus, api.url, *(binding(name) for name in 'abc'), {'name': 'pool', 'from': {'notifications': {'exchange': 'shop', 'pool': 'pool'}}})
     site.declare_exchange(durable=False)
+    with_pool = site.config
+    site.routes.pop()
+    site.write_config(site.url)
     bridge = start_bridge(site.config, services=False).ready()
+    bridge.reload(with_pool)  # so the other bindings are tried first
     bus.delete_exchange('shop')
     bus.close_connections()
     bridge.wait_log('TRANSPORT-EXCHANGE-RESTORED')
