@@ -85,7 +85,7 @@ static int on_event(cel_ctx *ctx, const cel_notification *event, void *arg)
                 if (r >= 0)
                         return CEL_HANDLED;
                 if (r == PERMANENT_FAILURE && w->has_dead_letter_policy) {
-                        cel_error(ctx, "WORKER-REJECT", "event %s is dead-lettered: %s", event->message_id,
+                        cel_error(ctx, "WORKER-REJECT", "event %s is rejected: %s", event->message_id,
                                   cel_ctx_error_text(ctx, r));
                         return CEL_REJECT;
                 }

@@ -61,7 +61,7 @@ async def handle_with_retries(event: celadon.aio.Event, http: aiohttp.ClientSess
         if not isinstance(error, BaseException):
             return
         if HAS_DEAD_LETTER_POLICY and not isinstance(error, TEMPORARY_ERRORS):
-            logging.error('event %r is dead-lettered', event.message_id, exc_info=error)
+            logging.error('event %r is rejected', event.message_id, exc_info=error)
             event.reject()
             return
         logging.warning('event %r is retried in %d s: %s: %s', event.message_id, backoff_s, type(error).__name__, error)

@@ -52,7 +52,7 @@ async def handle(event: celadon.aio.Event, stop: asyncio.Future[None]) -> None:
                 return
             except Exception as error:
                 if HAS_DEAD_LETTER_POLICY and not isinstance(error, TEMPORARY_ERRORS):
-                    LOG.exception('event %s failed, and is dead-lettered', event.message_id)
+                    LOG.exception('event %s failed, and is rejected', event.message_id)
                     event.reject()
                     return
                 LOG.exception('event %s failed, and will be retried', event.message_id)
