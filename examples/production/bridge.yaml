@@ -29,8 +29,9 @@ routes:
     prefetch: 16
     delivery_limit: none
 
-  # Signed webhooks become payments. nginx and RabbitMQ have the same size limit.
+  # Signed webhooks become payments. A webhook without a readable account is refused. nginx and RabbitMQ have the same size limit.
   - name: webhooks
     from: {http: {path: /payments, signature: {secrets: "file:/etc/celadon/webhooks"}}}
+    match: ["json:/account glob ?*"]
     to: {queue: payments, declare: false}
     max_message: 512KiB
