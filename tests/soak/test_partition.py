@@ -4,36 +4,19 @@ in a network namespace that belongs to the test. Both bridges keep reaching thei
 
 import concurrent.futures
 import contextlib
-import ctypes
-import os
 import subprocess
 import threading
 import time
 
-import pytest
 from flows import AmqpSender, Flows
+from hosts import private_network
 from manual_examples import Installation, bridge_examples
 
 from parts import PATIENCE_S, Bridge, poll
 from parts.production import Production
 
-CLONE_NEWNET = 0x40000000
 EARLY_DETECTION = 'net_ticktime = 20\n'  # so that the standby takes over long before the isolated bridge leaves its node
 BACKLOG = 200  # events that the active bridge holds when the partition begins
-
-
-@contextlib.contextmanager
-def private_network():
-    """Threads and processes that the calling thread starts meanwhile have a loopback interface and a firewall of their own."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    with open('/proc/thread-self/ns/net', 'rb') as previous:
-        if libc.unshare(CLONE_NEWNET) != 0:
-            pytest.skip(f'cannot create a network namespace: {os.strerror(ctypes.get_errno())}')
-        try:
-            subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
-            yield
-        finally:
-            assert libc.setns(previous.fileno(), CLONE_NEWNET) == 0
 
 
 @contextlib.contextmanager
@@ -56,6 +39,11 @@ def consumer_nodes(cluster, bus):
         '[[proplists:get_value(active, C), node(proplists:get_value(channel_pid, C))] '
         f'|| C <- rabbit_amqqueue:consumers_all(<<"{bus.name}">>), element(4, proplists:get_value(queue_name, C)) == <<"payments">>]')
     return [next(node for node in cluster.nodes if node.name == name) for _, name in sorted(rows, reverse=True)]
+
+
+def is_failed_probe(line):
+    """An idle bridge detects the partition by consuming from the due queue."""
+    return line.id == 'TRANSPORT-DOWN' and ':consume' in line.text and 'no AMQP_BASIC_CONSUME_OK_METHOD within' in line.text
 
 
 def test_no_payment_is_lost_or_overtaken_in_a_network_partition():
@@ -89,6 +77,8 @@ def test_no_payment_is_lost_or_overtaken_in_a_network_partition():
                     flows.response_s, before = 0.05, len(bridges[0].lines('BRIDGE-EVENT'))
                     poll(lambda: not flow.undelivered(later), 'payments during the partition', 6 * PATIENCE_S)
                     print(f'the isolated bridge has delivered {len(bridges[0].lines("BRIDGE-EVENT")) - before} payments since then')
+                    bridges[0].log.first(is_failed_probe, seconds=6 * PATIENCE_S, what='the isolated bridge to leave its node')
+                    print(f'the isolated bridge leaves its node after {time.monotonic() - begun:.0f} s')
                 poll(lambda: isolated.evaluate('length(nodes())') == '2', 'the end of the partition', 6 * PATIENCE_S)
                 later = flow.accepted + 40
                 poll(lambda: not flow.undelivered(later), 'payments after the partition', 6 * PATIENCE_S)

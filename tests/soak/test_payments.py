@@ -1,189 +1,126 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`make soak-payments`: no account stops other accounts without a page. Two bridges run docs/guides/payments.md on the production cluster.
+"""`make soak-payments`: incidents and procedures on examples/production. Each test is one incident, and can run alone.
 
-CELADON_SOAK=1 selects the full size. The small size applies SMALL_SETTINGS to the recipe, shortens the alerts' `for`, and asserts no durations."""
+CELADON_SOAK=1 selects the full size. The small size shortens Prometheus's intervals, and asserts no durations."""
 
-import collections
 import contextlib
-import itertools
 import json
 import os
-import pathlib
 import re
 import time
-import urllib.parse
-import urllib.request
 
+import amqp
 import pytest
+from customers import WEBHOOK_ACCOUNTS, Publisher
+from deployment import FOLDER, UNIT, assert_no_risk, deploy, install_program, replaced, steps
+from shop import FULL, LIGHT_TRAFFIC_PER_S, RELOAD, STALL_S_MAX, STALLED, SURGE_PER_S, open_shop
 
-from parts import PATIENCE_S, Admin, Bridge, FaultServer, poll, process, run_program, value
-from parts.payments import BIG, DIVERT, DIVERT_QUEUE, FROZEN, SMALL_ACCOUNTS, Payments, Replicas, big_route, recipe
-from parts.production import Production
-from parts.rabbitmq import Vhost
+from parts import PATIENCE_S, poll, program, released_program, value
+from parts.payments import BIG, COUNTS_AGE_S, DIVERT, DIVERT_QUEUE, FROZEN, SMALL_ACCOUNTS, big_route, recipe
 
-FULL = bool(os.environ.get('CELADON_SOAK'))
 BEHIND_POISON, BAD_ROUNDS, DIVERTED = (4000, 20, int(os.environ.get('CELADON_DIVERTED', '5000'))) if FULL else (100, 2, 300)
-SMALL_SETTINGS = {'prefetch': 400, 'order_block_max': '2s'}
-TRAFFIC_PER_S = 100 if FULL else 20
-SURGE_PER_S = 200  # of the account that has an incident, in addition to its share of the traffic
-WAIT_S_MAX, HANGING_S_MAX, KILLED_S_MAX, FROZEN_S_MAX, ALERT_S_MAX, PAGE_S_MAX, STALL_S_MAX = 5, 10, 15, 60, 180, 300, 600
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-STALLED = 'CeladonStrictRouteStalled'
-RUNBOOK = (ROOT / 'docs/TROUBLESHOOTING.md').read_text().partition(f'`{STALLED}`')[2].partition('\n## ')[0]
+ROLLING_RESTARTS, RESTART_EVERY_S = (10, 300) if FULL else (1, 6)
+HANGING_S_MAX, KILLED_S_MAX, WEBHOOK_S_MAX, SILENT_S_MAX, SILENT_AS_SHIPPED_S_MAX = 10, 15, 15, 60, 200
+ALERT_S_MAX, OUTAGE_PAGE_S_MAX, BLOCKED_PAGE_S_MAX = 180, 360, 900
+PAYMENT_BYTES_MAX = 512 * 1024
+PREVIOUS_RELEASE = '07116fdc'
+GUIDE, API = 'guides/payments.md', replaced('https://api.example.com')
+SILENCES = {'frozen_host': lambda host: host.frozen(), 'dropped_packets': lambda host: host.dropping_packets(),
+            'frozen_process': lambda host: host.frozen(rf'system.slice/system-celadon\x2dbridge.slice/{UNIT}.service')}
+
+full_size_only = pytest.mark.skipif(not FULL, reason='depends on real durations; `make soak-payments` runs it')
+with_short_timeouts = pytest.mark.parametrize('deployment', ['short_timeouts'], indirect=True)
 
 
-class Prometheus:
-    def __init__(self, stack, ports):
-        folder, self._address = pathlib.Path(process.make_folder()), f'127.0.0.1:{process.free_port()}'
-        rules, interval = (ROOT / 'monitoring/alerts.yaml').read_text(), '15s' if FULL else '1s'
-        (folder / 'rules').write_text(rules if FULL else rules.replace('for: 3m', 'for: 1s'))
-        job = {'job_name': 'celadon', 'static_configs': [{'targets': [f'127.0.0.1:{port}' for port in ports]}]}
-        (folder / 'config').write_text(json.dumps({'global': {'scrape_interval': interval, 'evaluation_interval': interval},
-                                                   'rule_files': [f'{folder}/rules'], 'scrape_configs': [job]}))
-        stack.callback(process.end, process.spawn(['prometheus', f'--config.file={folder}/config', f'--storage.tsdb.path={folder}/data',
-                                                   f'--web.listen-address={self._address}', '--log.level=error']))
-        poll(lambda: len(self._query('celadon_bridge_build_info')) == len(ports), 'the first scrapes', PATIENCE_S + 15)
-
-    def _query(self, expression):
-        time.sleep(0.2)
-        with contextlib.suppress(OSError), urllib.request.urlopen(f'http://{self._address}/api/v1/query?query={urllib.parse.quote(expression)}') as response:
-            return [series['metric'] for series in json.load(response)['data']['result']]
-        return [{'alertname': 'Prometheus does not respond'}]
-
-    def alerts(self, state='firing', ever=False):
-        """The names of the critical alerts."""
-        selector = f'ALERTS{{severity="critical",alertstate=~"{state}"}}'
-        return {labels['alertname'] for labels in self._query(f'count_over_time({selector}[1h])' if ever else selector)}
+@pytest.fixture(name='deployment', scope='module')
+def deployment_fixture(request):
+    with deploy(has_short_timeouts=hasattr(request, 'param')) as deployment:
+        yield deployment
 
 
-class Shop:
-    """The recipe with a big account's own queue, its senders, API and Prometheus. A missed time limit is noted in `too_slow`, so that one run measures all."""
-
-    def __init__(self, stack, cluster, url_options='', **to):
-        self.cluster, self.bus = cluster, cluster.vhost()
-        stack.callback(self.bus.delete)
-        self.payments = Payments(self.bus)
-        api_url = stack.enter_context(FaultServer(self.payments.serve)).url
-        config, big = recipe('rabbit://', api_url), big_route(api_url)
-        config['transport'] = self.bus.bridge_url([*config['routes'], big]) + url_options
-        for route in *config['routes'], big:
-            route['to'].update(to)
-        if not FULL:
-            config['routes'][0].update(SMALL_SETTINGS)
-        self.payments.routing_keys[BIG], = big['from']['binding']['keys']
-        self.prefetch = 5000 if FULL else SMALL_SETTINGS['prefetch']
-        self.all_bridges, self.too_slow, ports = [], [], [process.free_port(), process.free_port()]
-
-        def start_bridge(text):
-            """The bridges start and restart in turn, each on its own port."""
-            port = ports[len(self.all_bridges) % 2]
-            self.all_bridges.append(stack.enter_context(Bridge(text, environment={'ADMIN_PORT': str(port)})))
-            return self.all_bridges[-1]
-
-        config['admin']['listen'] = '127.0.0.1:{env:ADMIN_PORT}'
-        self.replicas = Replicas(self.bus, config, start_bridge, [big])
-        self.prometheus = Prometheus(stack, ports)
-
-    @property
-    def admins(self):
-        return [Admin(bridge) for bridge in self.replicas.bridges]
-
-    def report(self, what, seconds, limit):
-        print(f'{what}: {seconds:.2f} s', flush=True)
-        if FULL and seconds >= limit:
-            self.too_slow.append(f'{what}: {seconds:.2f} s, more than {limit} s')
-
-    def traffic(self, avoiding=None):
-        """The senders connect to another node than `avoiding`."""
-        self.payments.bus = Vhost(next(node for node in self.cluster.nodes if node is not avoiding), self.bus.name)
-        return self.payments.traffic(TRAFFIC_PER_S)
-
-    def surge(self, account, count):
-        self.payments.send(itertools.repeat(account, count), SURGE_PER_S)
-
-    @contextlib.contextmanager
-    def others_continue(self, incident, affected=(), limit=WAIT_S_MAX):
-        payments, first = self.payments, len(self.payments.sent_at)
-        yield
-        payments.send(['third'], SURGE_PER_S)
-        names = [name for name in list(payments.sent_at)[first:] if name.partition('-')[0] not in affected]
-        poll(lambda: all(name in payments.booked_at for name in names), 'the payments of other accounts', PATIENCE_S + limit)
-        self.report(f'{incident}, longest wait of {len(names)} other payments', max(payments.booked_at[name] - payments.sent_at[name] for name in names), limit)
-
-    def expect_page(self, incident, since, sign):
-        """`sign` is what `top` shows, and how the alert's runbook names the cause. Returns the output of `top`."""
-        poll(lambda: STALLED in self.prometheus.alerts(), 'the page', STALL_S_MAX if FULL else PATIENCE_S)
-        self.report(f'{incident}, until the page', time.monotonic() - since, PAGE_S_MAX)
-        top = ''.join(run_program('top', '--admin', admin.address.removeprefix('http://')).stdout for admin in self.admins)
-        assert sign in RUNBOOK and sign in top, top
-        return top
-
-    def expect_calm(self):
-        poll(lambda: STALLED not in self.prometheus.alerts('firing|pending'), 'the end of the alert', PATIENCE_S + 60)
-
-    def blocking(self):
-        """The active bridge's admin API, and the event with the most events behind it."""
-        def find():
-            return [(admin, event) for admin in self.admins for event in admin.route('payments').get('blocking', [])]
-
-        poll(find, 'a blocking event')
-        return find()[0]
-
-    def repair(self):
-        for faults in self.payments.refused, self.payments.hanging, self.payments.limited, self.payments.delays:
-            faults.clear()
-        self.replicas.probe()
-        self.payments.wait_until_booked(seconds=STALL_S_MAX + DIVERTED / 50)
-
-    def active_node(self):
-        """The node to which the active consumer of `payments` is connected."""
-        name = self.bus.broker.evaluate(
-            f'hd([node(proplists:get_value(channel_pid, C)) || C <- rabbit_amqqueue:consumers_all(<<"{self.bus.name}">>), '
-            'proplists:get_value(active, C), element(4, proplists:get_value(queue_name, C)) == <<"payments">>])').strip("'")
-        return next(node for node in self.cluster.nodes if node.name == name)
+# --- The deployment's page
 
 
-def audit(bridges):
-    """The ids in the audit log, by route and outcome."""
-    outcomes = collections.defaultdict(set)
-    for line in itertools.chain.from_iterable(bridge.log.items() for bridge in bridges):
-        if line.id in ('BRIDGE-EVENT', 'BRIDGE-DEAD-LETTER'):
-            fields = dict(re.findall(r'(\w+)=(\S+)', line.text))
-            outcomes[fields['route'], fields.get('outcome', 'dead')].add(fields['key'])
-    return outcomes
+def test_the_installation_passes_its_verification_and_a_stopped_bridge_pages(deployment):
+    doctor, consumers, targets = steps('Verify the deployment')
+    stop, start = steps('Test the alert')
+    with open_shop(deployment) as shop:
+        time.sleep(COUNTS_AGE_S)
+        shop.prometheus.wait_for_scrapes()
+        assert_no_risk(deployment.run(doctor))
+        assert sorted(re.findall(r'^(?:orders|payments)\S*\t.*', deployment.run(consumers), re.MULTILINE)) == [
+            'orders\ttrue', 'orders\ttrue', 'payments\tfalse', 'payments\ttrue', 'payments.globex\tfalse', 'payments.globex\ttrue']
+        assert deployment.run(targets).count('=> 1 ') == 2
+        name = json.loads(deployment.run(*steps('Send a payment')))['id']
+        shop.payments.sent_at[name] = shop.payments.webhook_seconds[name] = 0
+        poll(lambda: name in shop.payments.booked_at, 'the payment')
+
+        with shop.traffic(LIGHT_TRAFFIC_PER_S), shop.others_continue('stopped bridge'):
+            since, earlier = time.monotonic(), len(deployment.alertmanager.requests)
+            deployment.run(stop)
+            shop.payments.send(WEBHOOK_ACCOUNTS, SURGE_PER_S)
+            shop.expect_page('CeladonBridgeDown', 'stopped bridge', since, ALERT_S_MAX)
+            deployment.alertmanager.requests.first(lambda request: b'CeladonBridgeDown' in request.body, earlier)
+            deployment.run(start)
+            shop.expect_calm('CeladonBridgeDown')
+        assert shop.payments.webhook_errors == []
+        assert not any('BRIDGE-CAPACITY' in line for line in shop.log(deployment.bridges[0]))
 
 
-@pytest.fixture(name='cluster', scope='module')
-def cluster_fixture():
-    with Production() as cluster:
-        yield cluster
+def test_a_bridge_that_was_never_scraped_pages(deployment):
+    with open_shop(deployment) as shop, deployment.bridges[1].port_blocked(9181):
+        since = time.monotonic()
+        shop.prometheus.start_without_history()
+        shop.expect_page('CeladonBridgeNotScraped', 'blocked port', since, OUTAGE_PAGE_S_MAX)
+        poll(lambda: [labels.get('instance') for labels in shop.prometheus.query('ALERTS{alertstate="firing"}')] == [replaced('bridge2:9181')],
+             'one alert, which names the bridge')
 
 
-@contextlib.contextmanager
-def open_shop(cluster, **options):
-    """In the end, no payment is lost or overtaken, and the audit log reconciles."""
-    with contextlib.ExitStack() as stack:
-        shop = Shop(stack, cluster, **options)
-        payments = shop.payments
-        try:
-            yield shop
-            payments.assert_balanced()
-        except BaseException:
-            for number, bridge in enumerate(shop.all_bridges):
-                print(f'--- log of bridge {number}', *[line for line in bridge.log.items() if line.id != 'BRIDGE-EVENT'][-40:], sep='\n')
-            raise
-        print(f'{len(payments.sent_at)} payments: {len(payments.booked_at)} booked, {len(payments.skipped)} skipped, {payments.duplicates} duplicates')
-        assert [bridge.drain() for bridge in shop.replicas.bridges] == [0, 0]
+def test_the_densest_payments_are_delivered_and_larger_or_unreadable_payments_are_refused(deployment):
+    def filled(body, element):
+        start = body.removesuffix('}') + ', "items": ['
+        return (start + f'{element},' * ((PAYMENT_BYTES_MAX - len(start) - 3) // (len(element) + 1)) + '0]}').ljust(PAYMENT_BYTES_MAX)
 
-        outcomes = audit(shop.all_bridges)
-        assert set().union(*(ids for (_, outcome), ids in outcomes.items() if outcome == 'ok')) == payments.booked_at.keys()
-        assert outcomes['payments', 'diverted'] == outcomes[f'payments-{FROZEN}', 'ok']
-        assert outcomes['payments', 'dead'] == payments.skipped == {letter.properties['message_id'] for letter in shop.bus.empty('celadon.dead.payments')}
-        assert shop.too_slow == []
+    with open_shop(deployment) as shop, shop.traffic():
+        for element in '{}', '[]', '0', '""', '[{}]', '[' * 98 + ']' * 98, '{"":' * 97 + '{}' + '}' * 97:
+            shop.payments.send(['second', BIG, WEBHOOK_ACCOUNTS[0]], SURGE_PER_S, lambda body: filled(body, element))
+        for unreadable in 'not JSON', '{}', '{"account": ""}', '{"account": "cut", "numb', '{"account": "deep", "items": ' + '[' * 100 + ']' * 100 + '}':
+            assert shop.payments.post('unreadable-1', unreadable) in (400, 422), unreadable
+        too_large = '{"account": "large", "number": 1}'.ljust(PAYMENT_BYTES_MAX + 1)
+        assert shop.payments.post('large-1', too_large) == 413
+        with contextlib.closing(Publisher(deployment, deployment.nodes)) as publisher, pytest.raises(amqp.PreconditionFailed):
+            poll(lambda: publisher.try_publish('payment.made', 'large-1', too_large), 'the reply of a node')
 
 
-def test_bad_accounts_stop_no_other_account(cluster):
-    with open_shop(cluster) as shop, shop.traffic():
+def test_a_downgrade_and_an_upgrade_keep_the_order_of_a_blocked_account(deployment):
+    previous = released_program(PREVIOUS_RELEASE)
+    with open_shop(deployment) as shop, shop.traffic():
+        shop.payments.send_poison('second')
+        for version, path in {'downgrade': previous, 'upgrade': program()}.items():
+            shop.surge('second', 100)
+            for host in deployment.bridges:
+                install_program(host, path)
+            with shop.others_continue(version, {'second'}):
+                deployment.run(*steps('Upgrade or downgrade the bridges'))
+        shop.repair()
+
+
+# --- Accounts
+
+
+def skip_and_purge(shop, poison):
+    top, skip, purge = steps('Skipping a payment', GUIDE)
+    deployment, (host, event) = shop.deployment, shop.blocking()
+    assert event['id'] == poison and poison in deployment.run(top)
+    shop.payments.skipped.add(poison)
+    deployment.run(skip, on=host, ID=poison)
+    shop.expect_page('CeladonStrictDeadLetter', 'skipped payment', time.monotonic())
+    assert f'key={poison}:' in deployment.run(purge, ID=poison)
+    assert json.loads(deployment.bridges[0].run(f'tail -n 1 {FOLDER}/skipped.jsonl'))['message_id'] == poison
+
+
+def test_bad_accounts_stop_no_other_account(deployment):
+    with open_shop(deployment, shrinks=True) as shop, shop.traffic():
         payments, bad = shop.payments, SMALL_ACCOUNTS[:20]
         with shop.others_continue('burst of the account with its own queue', {BIG}):
             payments.delays[BIG] = 0.1  # the backlog lasts through the next incident
@@ -191,11 +128,9 @@ def test_bad_accounts_stop_no_other_account(cluster):
         with shop.others_continue('poison payment', {'second', BIG}):
             poison = payments.send_poison('second')
             shop.surge('second', BEHIND_POISON)
-            admin, event = shop.blocking()
-        assert event['id'] == poison
+            shop.blocking()
         with shop.others_continue('after the skip', {'second', BIG}):
-            payments.skipped.add(poison)
-            assert run_program('bridge', 'skip', '--admin', admin.address.removeprefix('http://'), poison).returncode == 0
+            skip_and_purge(shop, poison)
             payments.wait_until_booked(but={BIG})
         with shop.others_continue('twenty bad accounts', {*bad, BIG}):
             payments.refused.update(bad)
@@ -211,97 +146,207 @@ def test_bad_accounts_stop_no_other_account(cluster):
             payments.send(SMALL_ACCOUNTS, SURGE_PER_S)
             payments.send(['third'] * 50 * BAD_ROUNDS, 20)  # in the full size, for more than two timeouts
         shop.repair()
-        poll(lambda: 'CeladonStrictDeadLetter' in shop.prometheus.alerts(), 'the page for the skipped payment')
         assert not FULL or shop.prometheus.alerts(ever=True) == {'CeladonStrictDeadLetter'}
 
 
-def test_the_burst_of_a_healthy_account_pages(cluster):
-    with open_shop(cluster) as shop, shop.traffic():
-        shop.payments.delays['second'] = 0.1
+def test_a_poison_payment_pages_although_the_bridges_restart(deployment):
+    with open_shop(deployment, shrinks=True) as shop, shop.traffic(LIGHT_TRAFFIC_PER_S):
+        since = time.monotonic()
+        shop.payments.send_poison(SMALL_ACCOUNTS[0])
+        for restart in 1, 2:
+            time.sleep(max(0, since + restart * RESTART_EVERY_S - time.monotonic()))
+            shop.blocking()[0].run(f'systemctl restart {UNIT}')
+        shop.expect_page('CeladonEventBlocked', 'poison payment with restarts', since, BLOCKED_PAGE_S_MAX)
+        shop.repair()
+
+
+def test_a_burst_that_fills_the_prefetch_pages(deployment):
+    with open_shop(deployment, shrinks=True) as shop, shop.traffic():
+        shop.payments.delays['second'] = 0.1 if FULL else 1
         shop.surge('second', shop.prefetch * 3 // 2)
-        poll(lambda: shop.bus.count('payments') > 0, 'a full prefetch')
-        full_at = shop.payments.sent_at[f'second-{shop.prefetch}']
-        assert 'order_key=second ' in shop.expect_page('burst', full_at, 'can prefetch no more events')
+        shop.wait_for_count('payments', lambda count: count > 0)
+        shop.expect_stall('burst', shop.payments.sent_at[f'second-{shop.prefetch}'], 'can prefetch no more events')
+        assert 'order_key=second ' in shop.top()
         shop.repair()
         shop.expect_calm()
 
 
-def test_a_forgotten_pause_pages(cluster):
-    with open_shop(cluster) as shop, shop.traffic():
-        since = time.monotonic()
-        shop.replicas.roll_out(has_second_route=False, paused=True)
-        shop.expect_page('forgotten pause', since, 'paused')
-        shop.replicas.roll_out(has_second_route=False)
+@full_size_only
+def test_a_harmless_burst_pages_nobody(deployment):
+    """The last payments of the burst wait for longer than a blocked payment needs to page."""
+    with open_shop(deployment) as shop, shop.traffic(LIGHT_TRAFFIC_PER_S):
+        with shop.others_continue('harmless burst', {'burst'}):
+            shop.payments.delays['burst'] = 0.25
+            shop.surge('burst', 4000)
+            poll(lambda: shop.prometheus.query('celadon_bridge_oldest_unsettled_seconds > 660'), 'a long wait', BLOCKED_PAGE_S_MAX)
+            shop.expect_no_page()
         shop.repair()
 
 
-def test_a_frozen_account_is_diverted_and_a_forgotten_second_route_pages(cluster):
-    with open_shop(cluster) as shop, shop.traffic():
-        payments, replicas = shop.payments, shop.replicas
+def test_a_forgotten_pause_pages(deployment):
+    with open_shop(deployment) as shop, shop.traffic():
+        since = time.monotonic()
+        shop.roll_out(paused=True)
+        shop.expect_stall('forgotten pause', since, 'paused')
+        shop.roll_out()
+        shop.repair()
+
+
+def test_a_moved_account_loses_no_payment(deployment):
+    route = json.loads(json.dumps(big_route(API)).replace(BIG, 'second'))
+    routing_key, = route['from']['binding']['keys']
+    with open_shop(deployment) as shop, shop.traffic():
+        payments = shop.payments
+        shop.edit(route)
+        with pytest.raises(AssertionError, match='wrong .*payments.second'):  # an operator who forgets the permissions is stopped
+            deployment.run(RELOAD)
+        with contextlib.closing(Publisher(deployment, deployment.nodes)) as publisher, pytest.raises(amqp.ChannelError, match='NO_ROUTE'):
+            poll(lambda: publisher.try_publish(routing_key, 'early-1', '{}'), 'the reply of a node')
+
+        shop.add_route(route)
+        payments.delays['second'] = 0.05
+        shop.surge('second', 100)
+        with payments.holding('second'):
+            poll(lambda: 'outcome=ok' in deployment.run(*steps('Moving an account', GUIDE), ID=f'second-{payments.sent["second"]}'), 'the last payment')
+            payments.routing_keys['second'] = routing_key
+        shop.surge('second', 100)
+        shop.repair()
+        poll(lambda: sum(admin.route(route['name'])['delivered'] for admin in shop.admins) >= 100, 'the deliveries of the new route')
+
+
+def test_a_frozen_account_is_diverted_and_a_forgotten_second_route_pages(deployment):
+    def wait_for_line(pattern):
+        poll(lambda: re.search(pattern, deployment.run(*steps('Starting a diversion', 'guides/diverting-an-account.md')), re.MULTILINE), pattern)
+
+    def memory(field):
+        return max(int(host.run(f'grep {field} /proc/$(systemctl show --property=MainPID --value {UNIT})/status').split()[1]) for host in deployment.bridges)
+
+    second_route = recipe('rabbit://', API)['routes'][1]
+    with open_shop(deployment, shrinks=True) as shop, shop.traffic():
+        payments = shop.payments
         payments.refused.add(FROZEN)
         shop.surge(FROZEN, shop.prefetch)
         poll(lambda: any(value(admin.metrics(), 'order_stalled', route='payments') for admin in shop.admins), 'the stall')
         stalled_at = payments.sent_at[f'{FROZEN}-{payments.booked[FROZEN] + shop.prefetch}']
-        poll(lambda: 'CeladonKeysStalled' in shop.prometheus.alerts(), 'the critical alert', STALL_S_MAX)
-        shop.report('full window, until the alert', time.monotonic() - stalled_at, ALERT_S_MAX)
+        shop.expect_page('CeladonKeysStalled', 'full window', stalled_at, ALERT_S_MAX)
         assert shop.blocking()[1]['order_key'] == FROZEN
-        replicas.divert()
-        poll(lambda: shop.bus.count('payments') == 0, 'the end of the backlog', STALL_S_MAX)
+        shop.add_route(second_route)
+        shop.roll_out(second_route, paused=True)
+        wait_for_line('^payments\t0\t')
+        shop.roll_out(second_route, divert=DIVERT)
+        shop.wait_for_count('payments', lambda count: count == 0)
         payments.wait_until_booked(but={FROZEN})
         shop.report('full window, until other accounts have caught up', time.monotonic() - stalled_at, STALL_S_MAX)
         shop.expect_calm()
 
         since = time.monotonic()
-        replicas.roll_out(has_second_route=False, divert=DIVERT)
+        shop.roll_out(divert=DIVERT)
         payments.wait_until_booked(but={FROZEN})
         with shop.others_continue('diverted account', {FROZEN}):
-            before = max(bridge.rss_bytes(at_most=True) for bridge in replicas.bridges)
+            before_kib = memory('VmHWM')
             shop.surge(FROZEN, DIVERTED)
             waiting = payments.sent[FROZEN] - payments.booked[FROZEN]
-            poll(lambda: shop.bus.count(DIVERT_QUEUE) >= waiting, 'the payments in the divert queue', STALL_S_MAX)
-        assert max(bridge.rss_bytes() for bridge in replicas.bridges) <= before + 8 * 2**20
-        shop.expect_page('forgotten second route', since, 'no route of this bridge consumes the divert queue')
-        replicas.roll_out(divert=DIVERT)
+            shop.wait_for_count(DIVERT_QUEUE, lambda count: count >= waiting)
+        assert memory('VmRSS') <= before_kib + 8 * 1024
+        shop.expect_stall('forgotten second route', since, 'no route of this bridge consumes the divert queue')
+        shop.roll_out(second_route, divert=DIVERT)
         with shop.others_continue('after the repair', {FROZEN}):
-            shop.repair()
-        replicas.end_diversion()
+            shop.repair(STALL_S_MAX + DIVERTED / 50)
+
+        shop.roll_out(second_route, divert=DIVERT, paused=True)
+        wait_for_line('^payments\t0\t')
+        time.sleep(COUNTS_AGE_S)
+        wait_for_line(f'^{DIVERT_QUEUE}\t.*\t0$')
+        shop.roll_out()
+        shop.import_definitions()
 
 
-def test_planned_restarts_page_nobody_and_payments_outlast_a_killed_node(cluster):
-    with open_shop(cluster) as shop:
-        for number, bridge in enumerate(shop.replicas.bridges):
-            with shop.traffic():
-                assert bridge.drain() == 0
-                shop.replicas.restart(number)
-        for node in cluster.nodes if FULL else [shop.active_node()]:
-            with shop.traffic(avoiding=node):
-                node.shut_down()
-                cluster.mend()
-                shop.payments.wait_until_booked()
-        shop.expect_calm()
-        assert not FULL or shop.prometheus.alerts(ever=True) == set()
+# --- Silent hosts
 
+
+def silence_the_active_bridge(deployment, silence):
+    """The small size does not wait for the heartbeat timeout."""
+    with open_shop(deployment) as shop, shop.traffic():
+        payments, limit = shop.payments, SILENT_S_MAX if deployment.has_short_timeouts else SILENT_AS_SHIPPED_S_MAX
+        poll(lambda: shop.admins[0].route('payments')['delivered'], 'a payment through the first bridge')
+        with SILENCES[silence](deployment.bridges[0]), shop.others_continue(silence, limit=limit) if FULL else contextlib.nullcontext():
+            wanted = len(payments.webhook_seconds) + 3
+            poll(lambda: len(payments.webhook_seconds) >= wanted, 'webhooks during the silence')
+        shop.report(f'{silence}, slowest webhook', max(list(payments.webhook_seconds.values())), WEBHOOK_S_MAX)
+        assert payments.webhook_errors == []
+        payments.send(SMALL_ACCOUNTS * (5 if FULL else 1), 50)  # the bridge is back, with its old events
+
+
+@pytest.mark.parametrize('silence', SILENCES if FULL else ['dropped_packets', 'frozen_process'])
+def test_webhooks_outlast_a_silent_bridge(deployment, silence):
+    silence_the_active_bridge(deployment, silence)
+
+
+# --- Nodes
+
+
+@full_size_only
+def test_planned_restarts_page_nobody(deployment):
+    with open_shop(deployment) as shop, shop.traffic():
+        deployment.run(*steps('Upgrade or downgrade the bridges'), *steps('Restart the nodes'))
+        shop.expect_no_page()
+
+
+def test_rolling_restarts_keep_the_order_of_a_blocked_account(deployment):
+    with open_shop(deployment) as shop, shop.traffic(LIGHT_TRAFFIC_PER_S):
+        account = SMALL_ACCOUNTS[0]
+        shop.payments.send_poison(account)
+        for _ in range(ROLLING_RESTARTS):
+            deployment.start_nodes()
+            shop.surge(account, 100)
+            deployment.run(*steps('Restart the nodes'))
+            shop.payments.wait_until_booked(but={account})
+        shop.repair()
+
+
+def test_payments_outlast_a_killed_node(deployment):
+    with open_shop(deployment) as shop:
         node = shop.active_node()
         with shop.traffic(avoiding=node), shop.others_continue('killed node', limit=KILLED_S_MAX):
             shop.payments.send(SMALL_ACCOUNTS, SURGE_PER_S)
-            node.kill()
+            deployment.kill(node)
             shop.payments.send(SMALL_ACCOUNTS, SURGE_PER_S)
-        cluster.mend()
 
 
-@pytest.mark.skipif(not FULL, reason='waits for heartbeat timeouts')
-def test_payments_outlast_a_frozen_bridge_and_a_frozen_node_with_short_timeouts(cluster):
-    for node in cluster.nodes:
-        node.evaluate('net_kernel:set_net_ticktime(20, 0)')  # this test is the last on the cluster
-    with open_shop(cluster, url_options='&heartbeat_timeout_threshold=15', timeout='7s') as shop:
-        with shop.traffic(), shop.replicas.bridges[0].suspended(), shop.others_continue('frozen bridge', limit=FROZEN_S_MAX):
-            shop.payments.send(SMALL_ACCOUNTS, 20)
-        shop.payments.wait_until_booked()
-        node = shop.active_node()
-        with shop.traffic(avoiding=node):
-            node.suspend()
+@pytest.mark.parametrize('survivor', ['follower', pytest.param('leader', marks=full_size_only)])
+def test_a_lost_majority_pages(deployment, survivor):
+    """No event waits in a bridge, so the queue's counts are the only sign."""
+    with open_shop(deployment) as shop:
+        shop.prometheus.wait_for_scrapes()
+        leader = shop.find_node('list_queues name leader', 'payments\t')
+        followers = [node for node in deployment.nodes if node is not leader]
+        shop.expect_calm()
+        since = time.monotonic()
+        for node in followers if survivor == 'leader' else (followers[0], leader):
+            deployment.kill(node)
+        with shop.traffic():
             try:
-                with shop.others_continue('frozen node', limit=FROZEN_S_MAX):
-                    shop.payments.send(SMALL_ACCOUNTS, 20)
+                shop.expect_page(STALLED, f'only a {survivor} is left', since, OUTAGE_PAGE_S_MAX)
             finally:
-                node.resume()
+                print('pages:', *sorted(shop.prometheus.alerts()))
+                deployment.start_nodes()
+        shop.payments.wait_until_booked(seconds=3 * PATIENCE_S)
+
+
+# --- The short timeouts
+
+
+@full_size_only
+@with_short_timeouts
+@pytest.mark.parametrize('silence', SILENCES)
+def test_payments_outlast_a_silent_bridge(deployment, silence):
+    silence_the_active_bridge(deployment, silence)
+
+
+@full_size_only
+@with_short_timeouts
+def test_payments_outlast_a_frozen_node(deployment):
+    with open_shop(deployment) as shop:
+        node = shop.active_node()
+        with shop.traffic(avoiding=node), node.frozen(), shop.others_continue('frozen node', limit=SILENT_S_MAX):
+            shop.payments.send(SMALL_ACCOUNTS, 20)

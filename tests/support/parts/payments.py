@@ -15,7 +15,6 @@ import time
 import amqp
 import yaml
 
-from .admin import Admin
 from .bridge import documented_config
 from .waiting import PATIENCE_S, poll
 
@@ -26,6 +25,7 @@ DIVERT = yaml.safe_load(re.search(r'`(divert: \{.*?\})`', DIVERT_TEXT)[1])['dive
 SMALL_ACCOUNTS = [f'shop{number}' for number in range(100)]
 BIG = 'globex'
 PERCENT = {FROZEN: 25, 'second': 15, 'third': 5, BIG: 5, **dict.fromkeys(SMALL_ACCOUNTS, 0.5)}
+START_OF_BODY = re.compile(r'{"account": "(\w+)", "number": (\d+)')  # parsing a dense payment would hold up all threads of the test
 COUNTS_AGE_S = 10  # the page's limit for the age of a quorum queue's counts
 
 
@@ -47,13 +47,17 @@ def recipe(url, api_url):
     return config
 
 
+def message(name, body):
+    return amqp.Message(body, content_type='application/json', delivery_mode=2, message_id=name)
+
+
 class Payments:
     """A payment's id is ACCOUNT-N, where N counts the account's payments from 1."""
 
     def __init__(self, bus):
         self.bus = bus  # of the next sender
         self.routing_keys = {}  # by account, for the accounts that have their own queue
-        self._sending = {account: threading.Lock() for account in PERCENT}
+        self._sending = collections.defaultdict(threading.Lock)
         self._booking = threading.Lock()
         self.sent = collections.Counter()  # the last N of each account
         self.booked = collections.Counter()  # likewise
@@ -66,40 +70,49 @@ class Payments:
         self.faults = []
         self.duplicates = 0
 
-    def _send(self, channel, account, is_poison=False):
+    def routing_key(self, account):
+        return self.routing_keys.get(account, 'payment.made')
+
+    @contextlib.contextmanager
+    def _sender(self):
+        """Yields a function that sends one payment, and returns when the payment is accepted."""
+        with self.bus.channel() as channel:
+            yield lambda account, name, body: channel.basic_publish_confirm(message(name, body), exchange='amq.topic', routing_key=self.routing_key(account))
+
+    def _send(self, sender, account, is_poison=False, edit_body=str):
         with self._sending[account]:
             number = self.sent[account] + 1
             name = f'{account}-{number}'
             if is_poison:
                 self.refused.add(name)
             self.sent_at[name] = time.monotonic()
-            message = amqp.Message(json.dumps({'account': account, 'number': number}), content_type='application/json', delivery_mode=2, message_id=name)
-            channel.basic_publish_confirm(message, exchange='amq.topic', routing_key=self.routing_keys.get(account, 'payment.made'))
+            sender(account, name, edit_body(json.dumps({'account': account, 'number': number})))
             self.sent[account] = number
         return name
 
-    def send(self, accounts, per_second):
+    def send(self, accounts, per_second, edit_body=str):
         """Publish a payment for each item of `accounts`, with publisher confirms."""
-        with self.bus.channel() as channel:
+        with self._sender() as sender:
             for account in accounts:
                 next_at = time.monotonic() + 1 / per_second
-                self._send(channel, account)
+                self._send(sender, account, edit_body=edit_body)
                 time.sleep(max(0, next_at - time.monotonic()))
 
     def send_poison(self, account):
-        with self.bus.channel() as channel:
-            return self._send(channel, account, is_poison=True)
+        with self._sender() as sender:
+            return self._send(sender, account, is_poison=True)
 
     def holding(self, account):
         """For a `with`, during which the account's sender waits."""
         return self._sending[account]
 
     @contextlib.contextmanager
-    def traffic(self, per_second):
+    def traffic(self, per_second, accounts=None):
+        """`accounts` is an endless iterator. By default, the accounts are drawn by PERCENT."""
         stop, rng = threading.Event(), random.Random(0)
-        accounts = (rng.choices(list(PERCENT), PERCENT.values())[0] for _ in iter(stop.is_set, True))
+        until_stop = (next(accounts) if accounts else rng.choices(list(PERCENT), PERCENT.values())[0] for _ in iter(stop.is_set, True))
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
-            sender = pool.submit(self.send, accounts, per_second)
+            sender = pool.submit(self.send, until_stop, per_second)
             try:
                 yield
             finally:
@@ -110,8 +123,10 @@ class Payments:
         """The API, for a FaultServer."""
         while True:
             request = visit.read()
-            payment = json.loads(request.body)
-            account = payment['account']
+            if request.method != 'POST':  # `check --online`
+                visit.answer(request, 405)
+                continue
+            account, number = START_OF_BODY.match(request.body.decode()).groups()
             if account in self.hanging:
                 visit.await_leave()
                 return
@@ -120,7 +135,7 @@ class Payments:
                 visit.answer(request, 429, f'Retry-After: {seconds}\r\n')
                 continue
             with self._booking:
-                status = self._book(request.key, **payment)
+                status = self._book(request.key, account, int(number))
             visit.answer(request, status)
 
     def _book(self, key, account, number):
@@ -139,7 +154,7 @@ class Payments:
 
     def wait_until_booked(self, but=(), seconds=PATIENCE_S):
         """Wait for all payments that are published by now, except those of the accounts in `but`."""
-        wanted = {account: self.sent[account] for account in PERCENT if account not in but}
+        wanted = {account: number for account, number in dict(self.sent).items() if account not in but}
         poll(lambda: self.faults or all(self.booked[account] >= number for account, number in wanted.items()), 'the published payments', seconds)
         assert not self.faults, self.faults[:10]
 
@@ -152,8 +167,8 @@ class Payments:
 class Replicas:
     """An active bridge and a standby. `after_step(number)` runs whenever the procedure has reloaded that bridge."""
 
-    def __init__(self, bus, config, start_bridge, more_routes=()):
-        self._bus, self._start_bridge, self._recipe, self._more_routes = bus, start_bridge, config, more_routes
+    def __init__(self, bus, config, start_bridge):
+        self._bus, self._start_bridge, self._recipe = bus, start_bridge, config
         self._texts = [self._config(has_second_route=False)] * 2
         self.bridges = [start_bridge(text).ready() for text in self._texts]
         self.after_step = lambda number: None
@@ -161,7 +176,7 @@ class Replicas:
     def _config(self, has_second_route, **settings):
         config = copy.deepcopy(self._recipe)
         config['routes'][0].update(settings)
-        config['routes'][1 + has_second_route:] = self._more_routes
+        del config['routes'][1 + has_second_route:]
         return yaml.safe_dump(config)
 
     def roll_out(self, has_second_route=True, **settings):
@@ -172,16 +187,7 @@ class Replicas:
 
     def kill_and_restart(self, number):
         self.bridges[number].kill()
-        self.restart(number)
-
-    def restart(self, number):
         self.bridges[number] = self._start_bridge(self._texts[number]).ready()
-
-    def probe(self):
-        """End the backoffs after a repair of the API."""
-        for bridge in self.bridges:
-            for route in self._recipe['routes']:
-                Admin(bridge).post(f'/routes/{route["name"]}/probe')
 
     def _pause(self, **settings):
         self.roll_out(paused=True, **settings)
