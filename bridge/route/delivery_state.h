@@ -77,6 +77,7 @@ typedef struct bridge_delivery {
         const cel_notification *notification; /* NULL: the message cannot be decoded */
         cel_transport *transport;             /* to the event's broker, which gets all copies of the event */
         const char *home;             /* the queue to which the parked event returns; NULL, "": none */
+        bool is_copy_optional;        /* if an alarm blocks the copy, the route sends the request instead */
         const bridge_inlet *shared;   /* set if the event is parked through the backlog queue */
         cel_request *cast;            /* NULL: the event is not an RPC cast */
         bridge_request *request;      /* owned; each attempt reuses the request */

@@ -47,8 +47,8 @@ void bridge_park_use_old(cel_ctx *ctx, cel_transport *transport, const bridge_pa
  * queue. The copy is older than the event by `ages_ms`.
  * Waits:  until the broker has confirmed it, however long that takes, or the bridge stops. On success the delivery has the
  *         proof.
- * Errors: CEL_ETOOBIG: it cannot be parked, because its headers leave no room or its queue is not known; any other: the
- *         bridge stops. */
+ * Errors: CEL_ETOOBIG: it cannot be parked, because its headers leave no room or its queue is not known; CEL_EFULL: the broker
+ *         does not accept an optional copy now; any other: the bridge stops. */
 int bridge_park(cel_ctx *ctx, bridge_delivery *d, int64_t wait_ms, int64_t ages_ms);
 
 /* Put a copy of an event at the end of the queue that it came from, where RabbitMQ counts anew how often it comes back.

@@ -43,6 +43,16 @@ bool bridge_memory_begin_shared(bridge_delivery *d, bool takes_estimate, bool ha
         return true;
 }
 
+bool bridge_memory_copies_body(const bridge_delivery *d)
+{
+        const cel_notification *n = d->notification;
+        size_t copy_bytes;
+
+        bridge_request_cost(d->route->config, n->body ? n->body : n->text,
+                            n->body ? n->body_bytes : n->text_bytes, &copy_bytes);
+        return copy_bytes > 0;
+}
+
 void bridge_memory_borrow_estimate(bridge_delivery *d)
 {
         d->covered_bytes = cel__notification_estimate(d->notification);

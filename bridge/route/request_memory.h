@@ -20,6 +20,9 @@ void bridge_memory_begin(bridge_delivery *d);
  * and always has the memory. */
 bool bridge_memory_begin_shared(bridge_delivery *d, bool takes_estimate, bool has_task);
 
+/* Would the route's request keep a copy of the body? */
+bool bridge_memory_copies_body(const bridge_delivery *d);
+
 /* If no route has taken the estimate, one route at a time may borrow the estimate for its request. Release the estimate after the last route. */
 void bridge_memory_borrow_estimate(bridge_delivery *d);
 void bridge_memory_release_estimate(const cel_notification *n);

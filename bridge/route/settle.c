@@ -3,6 +3,7 @@
 #include "base/random.h"
 #include "bridge/route/journal.h"
 #include "bridge/verdict/retry_after.h"
+#include "driver/driver.h"
 
 #include <assert.h>
 
@@ -16,7 +17,8 @@ int bridge_publish_copy(cel_ctx *ctx, bridge_delivery *d, cel_transport *transpo
         d->is_publishing = true;
         if (d->cast) /* the copy may be back before its confirm */
                 cel_request_forget(d->cast);
-        int r = cel_publish(ctx, transport, &copy, CEL_PUBLISH_MANDATORY);
+        int r = cel_publish(ctx, transport, &copy,
+                            CEL_PUBLISH_MANDATORY | (d->is_copy_optional ? CEL__PUBLISH_OPTIONAL : 0));
         if (r >= 0)
                 d->proof = proof;
         return r;
@@ -45,6 +47,8 @@ int bridge_publish_until_safe(cel_ctx *ctx, const bridge_outgoing *out)
         for (unsigned n = 1;; n++) {
                 int r = out->publish(ctx, out);
 
+                if (r == CEL_EFULL && out->delivery->is_copy_optional)
+                        return r;
                 if (r < 0 && !is_worth_another_try(out->proof, r))
                         return r;
 

@@ -30,6 +30,9 @@ enum { CEL__AMQP_PUBLISH_CALL = 1 << 9 };
  * after it came, see ack_batching.c. */
 enum { CEL__AMQP_CONFIRM_LATER = 1 << 10 };
 
+/* As CEL__AMQP_PUBLISH_CALL, but only while the message is unsent. */
+enum { CEL__AMQP_PUBLISH_OPTIONAL = 1 << 11 };
+
 typedef enum cel__amqp_login { CEL__AMQP_AMQPLAIN, CEL__AMQP_PLAIN, CEL__AMQP_EXTERNAL } cel__amqp_login;
 
 /* When to connect again, and to which host. */

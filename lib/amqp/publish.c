@@ -274,7 +274,7 @@ static void pass_turn_locked(cel__amqp_channel *channel)
 
 /* Wait until publishing is possible. Tasks of the connection's loop publish in the order of their calls. Other threads do not take turns,
  * because their calls have no order, and each turn would cost a context switch. As await_change_locked(). */
-static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, size_t body_bytes, bool call)
+static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, size_t body_bytes, bool fails_in_alarm)
 {
         cel__amqp *amqp = channel->amqp;
         turn own = {.body_bytes = body_bytes};
@@ -292,7 +292,7 @@ static int await_turn_locked(cel_ctx *ctx, cel__amqp_channel *channel, size_t bo
                         break;
                 if (amqp->state == CONN_GONE || amqp->state == CONN_CLOSING) {
                         r = CEL_ECLOSED;
-                } else if (call && amqp->stuck) {
+                } else if (fails_in_alarm && amqp->stuck) {
                         r = CEL_EFULL;
                 } else if (is_behind) {
                         r = cel__waiters_wait_locked(&own.waiter, &(cel__waiter){0}, ctx, &amqp->mutex,
@@ -453,7 +453,8 @@ static int publish_once(cel_ctx *ctx, cel__amqp_channel *channel, const cel_mess
 
         *why = '\0'; /* to clear all of it showed in the profile */
         pthread_mutex_lock(&amqp->mutex);
-        int r = await_turn_locked(ctx, channel, message->body_bytes, c.call);
+        int r = await_turn_locked(ctx, channel, message->body_bytes,
+                                  c.call || flags & CEL__AMQP_PUBLISH_OPTIONAL);
         if (r >= 0) {
                 cel__wait_begin(&wait, ctx, "confirm");
                 r = send_message_locked(channel, &c);

@@ -81,6 +81,8 @@ enum {
         CEL__PUBLISH_REPLY = 1 << 8,
         /* A call, whose sender waits for a reply: CEL_EFULL when the bus has taken nothing from anybody for some seconds. */
         CEL__PUBLISH_CALL = 1 << 9,
+        /* The sender has an alternative: CEL_EFULL as for a call, but only if the message is certainly unsent. */
+        CEL__PUBLISH_OPTIONAL = 1 << 10,
 };
 
 struct cel__driver {

@@ -14,6 +14,7 @@ import pytest
 
 from parts import PATIENCE_S, Admin, PythonCaller, bridge_config, poll, run_program, value
 from parts.faults import FaultServer, answer_with
+from parts.proxy import AmqpProxy, hold
 from test_bridge_rpc import ask
 
 KIB, MIB = 2**10, 2**20
@@ -188,6 +189,27 @@ def test_a_shared_source_drains_within_mem_max_during_an_alarm(broker, bus, held
         poll(lambda: len(held_api.accepted) == 6 * count, 'all events on all routes')
     print(f'{(bridge.rss_bytes(at_most=True) - idle) / MIB:.1f} of {mem_max} MiB')
     assert bridge.rss_bytes(at_most=True) - idle <= mem_max * MIB
+
+
+@pytest.mark.long
+def test_a_shared_source_keeps_draining_if_an_alarm_begins_while_copies_wait(broker, bus, held_api, start_bridge):
+    """A proxy holds the copies, as a slow broker would. The copies in the sockets' buffers arrive only after the alarm."""
+    count = 1000
+    routes = [{'name': f'shop{i}', 'from': {'queue': 'shop'}, 'to': {'url': held_api.server.url + '/held', 'timeout': '5m'}} for i in range(4)]
+    with bus.channel() as channel:
+        channel.queue_declare('shop', durable=True, auto_delete=False)
+    with AmqpProxy(broker.port) as proxy:
+        bridge = start_bridge(bridge_config(bus.url().replace(f':{broker.port}', f':{proxy.port}'), *routes, mem_max='200MiB'), services=False).ready()
+        copies = proxy.at('client', 'basic.publish body', hold, containing=b'"account"')
+        publish(bus, 'shop', [event('held', 50 * KIB)] * count)
+        bridge.wait_log('MEMORY-FULL')
+        held_api.release.set()
+        with broker.memory_alarm():
+            poll(lambda: len(held_api.accepted) >= 4 * (count - 300), 'the events without a sent copy')
+        copies.release()
+        poll(lambda: len(held_api.accepted) >= 4 * count, 'all events on all routes')
+        assert bridge.drain() == 0
+    assert len(held_api.accepted) == 4 * count
 
 
 @pytest.mark.parametrize('body', [gzip.compress(b'x' * 16 * MIB), gzip.compress(b'x' * 10 * MIB)[:-4]], ids=['too large', 'truncated'])
