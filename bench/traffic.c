@@ -6,9 +6,10 @@
  *
  * 1. Publishes BACKLOG events, prints the API's port, and waits for a line of input.
  * 2. Publishes for SECONDS. With PER-SECOND 0, it keeps BACKLOG events ahead of the API.
- * 3. Prints the number of accepted events, and the seconds since step 2 began. With SECONDS 0, this happens when the API has accepted nine
- *    tenths of the backlog, because the last events wait for backoffs.
- * 4. When the API has accepted every event, prints the delays and the ledger, and waits for the end of the input. */
+ * 3. Prints the number of accepted events, and the seconds since step 2 began. With SECONDS 0, this happens when the API has accepted the
+ *    whole backlog.
+ * 4. When the API has accepted every event, prints the delays, the ledger and the seconds until 90 %, 99.9 % and all of the backlog.
+ *    Then waits for the end of the input. */
 #include "events.h"
 #include "sink.h"
 
@@ -31,7 +32,8 @@ typedef struct traffic {
         double seconds, per_second, begun_s;
         double *published_s, *delays_s; /* by event number; a delay of 0: not accepted yet */
         atomic_long published, accepted;
-        atomic_long total; /* 0 until the publisher has reached its last event */
+        atomic_long total;                  /* 0 until the publisher has reached its last event */
+        double most_s, nearly_all_s, all_s; /* until that part of the backlog was accepted */
         long is_serving;
         long failed, duplicates, overtaken;
         long newest[EVENTS_ACCOUNTS]; /* the highest accepted event number of each account */
@@ -93,6 +95,17 @@ static void *run_publisher(void *arg)
         return NULL;
 }
 
+static void record_backlog_progress(traffic *t)
+{
+        t->all_s = now_s() - t->begun_s;
+        if (t->accepted == t->backlog - t->backlog / 10)
+                t->most_s = t->all_s;
+        if (t->accepted == t->backlog - t->backlog / 1000)
+                t->nearly_all_s = t->all_s;
+        if (t->accepted == t->backlog)
+                print_progress(t);
+}
+
 static bool on_request(long number, void *arg)
 {
         traffic *t = arg;
@@ -116,8 +129,8 @@ static bool on_request(long number, void *arg)
         else
                 *newest = number;
         t->is_serving = ++t->accepted != t->total;
-        if (t->seconds == 0 && t->accepted == t->backlog - t->backlog / 10)
-                print_progress(t);
+        if (t->seconds == 0)
+                record_backlog_progress(t);
         return true;
 }
 
@@ -137,8 +150,9 @@ static void print_ledger(traffic *t)
         for (long i = 0; i < t->total; i++)
                 late += t->delays_s[i] > LATE_S;
         qsort(delays_s, (size_t)n, sizeof(double), compare_delays);
-        printf("%ld %f %f %ld %ld %ld %ld\n", (long)t->total, delays_s[n / 2], delays_s[n * 99 / 100], late,
-               t->failed, t->duplicates, t->overtaken);
+        printf("%ld %f %f %ld %ld %ld %ld %f %f %f\n", (long)t->total, delays_s[n / 2],
+               delays_s[n * 99 / 100], late, t->failed, t->duplicates, t->overtaken, t->most_s,
+               t->nearly_all_s, t->all_s);
 }
 
 static bool read_arguments(traffic *t, char **argv)

@@ -30,6 +30,9 @@ class Ledger(NamedTuple):
     failed: float  # requests
     duplicates: float
     overtaken: float  # by a later event of the same account
+    most_s: float  # until 90 % of a backlog were accepted
+    nearly_all_s: float  # until 99.9 %
+    all_s: float
 
 
 class Traffic(Program):
