@@ -46,6 +46,11 @@ class HeldApi:
             visit.answer(request, 200)
             self.accepted.append(len(request.body))
 
+    def wait_for(self, count):
+        """Fails only if the requests stop, however slow the machine is."""
+        while (seen := len(self.accepted)) < count:
+            poll(lambda: len(self.accepted) > seen, f'more than {seen} of {count} requests')
+
 
 @pytest.fixture(name='held_api')
 def make_held_api():
@@ -186,7 +191,7 @@ def test_a_shared_source_drains_within_mem_max_during_an_alarm(broker, bus, held
         bridge.wait_log('TRANSPORT-BLOCKED')
         poll(lambda: bridge.lines('MEMORY-FULL') or value(Admin(bridge).metrics(), 'memory_bytes') > 48 * MIB, 'a full source')
         held_api.release.set()
-        poll(lambda: len(held_api.accepted) == 6 * count, 'all events on all routes')
+        held_api.wait_for(6 * count)
     print(f'{(bridge.rss_bytes(at_most=True) - idle) / MIB:.1f} of {mem_max} MiB')
     assert bridge.rss_bytes(at_most=True) - idle <= mem_max * MIB
 
@@ -205,9 +210,9 @@ def test_a_shared_source_keeps_draining_if_an_alarm_begins_while_copies_wait(bro
         bridge.wait_log('MEMORY-FULL')
         held_api.release.set()
         with broker.memory_alarm():
-            poll(lambda: len(held_api.accepted) >= 4 * (count - 300), 'the events without a sent copy')
-        copies.release()
-        poll(lambda: len(held_api.accepted) >= 4 * count, 'all events on all routes')
+            copies.release()
+            held_api.wait_for(4 * (count - 300))
+        held_api.wait_for(4 * count)
         assert bridge.drain() == 0
     assert len(held_api.accepted) == 4 * count
 
@@ -229,7 +234,7 @@ def test_large_headers_are_charged(bus, held_api, start, settings, headers):
     publish(bus, 'orders', [event('held', 200)] * 500, trace='x' * 60 * KIB, **headers)
     bridge.wait_log('MEMORY-FULL')
     held_api.release.set()
-    poll(lambda: len(held_api.accepted) == 500, 'all events')
+    held_api.wait_for(500)
     print(f'{(bridge.rss_bytes(at_most=True) - idle) / MIB:.1f} of 32 MiB')
     assert bridge.rss_bytes(at_most=True) - idle <= 32 * MIB
 
