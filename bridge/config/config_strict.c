@@ -41,13 +41,18 @@ static bool is_strict(const bridge_yaml_node *route)
                (bridge_is_word("key", order) || bridge_is_word("queue", order));
 }
 
+static const bridge_transport_config *find_transport(const bridge_decoder *d, const bridge_yaml_node *route)
+{
+        const char *name = get_text(route, "transport");
+
+        return bridge_transport_of(&(bridge_decoder){.report = &(bridge_report){0}}, &d->config->transports,
+                                   *name ? name : NULL, route);
+}
+
 /* A changed prefetch count can reorder a quorum queue, so the default yields to every other way of setting the count. */
 static bool sets_prefetch_indirectly(const bridge_decoder *d, const bridge_yaml_node *route)
 {
-        const char *name = get_text(route, "transport");
-        const bridge_transport_config *transport =
-                bridge_transport_of(&(bridge_decoder){.report = &(bridge_report){0}}, &d->config->transports,
-                                    *name ? name : NULL, route);
+        const bridge_transport_config *transport = find_transport(d, route);
 
         for (size_t i = 0; transport && i < transport->brokers_n; i++)
                 if (transport->brokers[i].url && bridge_transport_url_prefetch(transport->brokers[i].url) > 0)
@@ -145,6 +150,17 @@ void bridge_add_strict_defaults(bridge_decoder *d, const bridge_yaml_node *node,
         bridge_text_fini(&settings);
 }
 
+static bool all_urls_set_quorum(const bridge_decoder *d, const bridge_yaml_node *route)
+{
+        const bridge_transport_config *transport = find_transport(d, route);
+
+        for (size_t i = 0; transport && i < transport->brokers_n; i++)
+                if (!transport->brokers[i].url ||
+                    !strcasestr(transport->brokers[i].url, "rabbit_quorum_queue=true"))
+                        return false;
+        return transport != NULL;
+}
+
 /* `strict` cannot imply these settings for a pool, because released configurations have pools without them. */
 static void check_pool(bridge_decoder *d, const bridge_yaml_node *route)
 {
@@ -157,7 +173,8 @@ static void check_pool(bridge_decoder *d, const bridge_yaml_node *route)
         const bridge_yaml_node *source = bridge_yaml_get(bridge_yaml_get(route, "from"), "notifications");
 
         for (size_t i = 0; source && i < sizeof(settings) / sizeof(settings[0]); i++)
-                if (!bridge_yaml_get(source, settings[i].key))
+                if (!bridge_yaml_get(source, settings[i].key) &&
+                    !(strcmp(settings[i].key, "quorum") == 0 && all_urls_set_quorum(d, route)))
                         bridge_warn_unless_intended(
                                 d, source,
                                 "\"strict\" does not imply \"%s\" for notifications, so %s; use a \"pool\" with \"%s: true\"; "

@@ -193,7 +193,7 @@ int bridge_check_definitions(cel_ctx *ctx, const bridge_looking *l)
         if (!l->view.queues || !l->view.exchanges)
                 bridge_find(
                         l->findings, BRIDGE_UNSEEN,
-                        "whether arguments and bindings match the definitions%s: add --management",
+                        "whether arguments and bindings match the definitions%s: this check needs the management API (--management)",
                         l->config->routes_n > 0
                                 ? "; with \"declare: false\", a delay queue with wrong arguments loses retries unnoticed"
                                 : "");

@@ -11,6 +11,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#define NEEDS_MANAGEMENT "this check needs the management API (--management)"
+
 static void name_active_consumer(const bridge_looking *l, const char *name, const json_t *queue)
 {
         for (size_t i = 0; i < json_array_size(l->view.consumers); i++) {
@@ -30,7 +32,7 @@ static void name_active_consumer(const bridge_looking *l, const char *name, cons
                 return;
         }
         bridge_find(l->findings, BRIDGE_UNSEEN, "queue \"%s\": which consumer is active: %s", name,
-                    l->view.queues ? "the management API does not report that yet" : "add --management");
+                    l->view.queues ? "the management API does not report that yet" : NEEDS_MANAGEMENT);
 }
 
 static void judge_consumers(const bridge_looking *l, const bridge_queue_use *use, const json_t *queue,
@@ -45,7 +47,7 @@ static void judge_consumers(const bridge_looking *l, const bridge_queue_use *use
         if (!json_object_get(queue, "arguments"))
                 bridge_find(
                         l->findings, BRIDGE_UNSEEN,
-                        "route \"%s\": whether queue \"%s\" has a single active consumer, as ordering requires: add --management",
+                        "route \"%s\": whether queue \"%s\" has a single active consumer, as ordering requires: " NEEDS_MANAGEMENT,
                         use->route->name, use->name);
         else if (consumers > 1)
                 bridge_find(
@@ -88,9 +90,10 @@ void bridge_look_at_bindings(const bridge_looking *l)
                     strcmp(bridge_json_member(binding, "destination_type"), "queue") == 0 &&
                     strcmp(bridge_json_member(binding, "source"), use.route->from.exchange) == 0 &&
                     json_object_size(json_object_get(binding, "arguments")) == 0)
-                        bridge_judge_binding(l->findings, use.route, l->config->transport,
-                                             use.route->from.exchange,
-                                             bridge_json_member(binding, "routing_key"));
+                        bridge_judge_binding(
+                                l->findings, use.route, l->config->transport,
+                                json_string_value(json_object_get(l->view.overview, "address_seen")),
+                                use.route->from.exchange, bridge_json_member(binding, "routing_key"));
         }
 }
 
@@ -99,17 +102,33 @@ static bool is_transient_exchange(const json_t *exchange)
         return json_is_false(json_object_get(exchange, "durable"));
 }
 
+/* The type of an exchange that RabbitMQ declares in each virtual host, or NULL. */
+static const char *builtin_exchange_type(const char *name)
+{
+        static const struct {
+                const char *name, *type;
+        } builtins[] = {
+                {"amq.direct", "direct"}, {"amq.fanout", "fanout"}, {"amq.headers", "headers"},
+                {"amq.match", "headers"}, {"amq.topic", "topic"},   {"amq.rabbitmq.trace", "topic"},
+        };
+
+        for (size_t i = 0; i < sizeof(builtins) / sizeof(builtins[0]); i++)
+                if (strcmp(builtins[i].name, name) == 0)
+                        return builtins[i].type;
+        return NULL;
+}
+
 bridge_exchange *bridge_look_up_exchange(bridge_looking *l, const char *name)
 {
         bridge_exchange *exchange = bridge_exchange_hold(&l->exchanges, name);
         const json_t *reported = json_object_get(l->view.exchanges_named, name);
+        const char *type = reported ? bridge_json_member(reported, "type") : builtin_exchange_type(name);
 
-        if (exchange && reported) {
+        if (exchange && type && l->is_rabbit) {
                 exchange->facts.state = BRIDGE_EXCHANGE_EXISTS;
                 exchange->facts.durability = is_transient_exchange(reported) ? BRIDGE_TRANSIENT
                                                                              : BRIDGE_DURABLE;
-                snprintf(exchange->facts.type, sizeof(exchange->facts.type), "%s",
-                         bridge_json_member(reported, "type"));
+                snprintf(exchange->facts.type, sizeof(exchange->facts.type), "%s", type);
         }
         return exchange;
 }
@@ -134,11 +153,11 @@ static void judge_source_exchange(const bridge_looking *l, const bridge_source_c
                 return;
         if (!*exchange->facts.type && from->kind == BRIDGE_FROM_BINDING)
                 bridge_find(l->findings, BRIDGE_UNSEEN,
-                            "exchange \"%s\": whether its type fits the binding keys: add --management",
+                            "exchange \"%s\": whether its type fits the binding keys: " NEEDS_MANAGEMENT,
                             exchange->name);
         if (exchange->facts.durability == BRIDGE_DURABILITY_UNSEEN)
                 bridge_find(l->findings, BRIDGE_UNSEEN,
-                            "exchange \"%s\": whether it is durable: add --management", exchange->name);
+                            "exchange \"%s\": whether it is durable: " NEEDS_MANAGEMENT, exchange->name);
         else if (exchange->facts.durability == BRIDGE_TRANSIENT)
                 report_transient_exchange(l, exchange->name);
 }

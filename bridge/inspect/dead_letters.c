@@ -9,6 +9,7 @@
 #include "bridge/letter/copy.h"
 #include "bridge/request/rpc_event.h"
 #include "bridge/route/delivery.h"
+#include "bridge/route/predeclared.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -251,6 +252,11 @@ static int count_messages(cel_ctx *ctx, const passing *p, count *counts, bool ag
                 if (r < 0 && r != CEL_ENOTFOUND)
                         return r;
                 c->exists = r >= 0;
+                if (!c->exists && !p->config->declares && p->pass->gaps.queues_n++ == 0)
+                        snprintf(
+                                p->pass->gaps.first, sizeof(p->pass->gaps.first),
+                                "queue %s is missing, so the bridge cannot store dead letters: " BRIDGE_IMPORT_REMEDY,
+                                p->config->routes[i]->dead_letter_queue);
                 p->pass->messages += c->state.messages;
                 has_doubt |= is_doubtful(c);
         }

@@ -180,6 +180,10 @@ static int ask_all(cel_ctx *ctx, const asking *a, bridge_broker_view *view)
         const char *version = json_string_value(json_object_get(view->overview, "rabbitmq_version"));
         snprintf(view->version, sizeof(view->version), "%s", version ? version : "");
         view->major = atoi(view->version);
+        /* Remedies print this address, so it has no credentials. */
+        json_object_set_new(view->overview, "address_seen",
+                            json_sprintf("%.*s%.*s", (int)(a->management.user - a->url), a->url,
+                                         (int)a->management.host_n, a->management.host));
         bridge_policies_note(view->queues, view->policies, view->operators);
         view->queues_named = bridge_name_queues(view->queues);
         view->exchanges_named = bridge_name_queues(view->exchanges);

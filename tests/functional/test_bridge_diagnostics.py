@@ -177,11 +177,11 @@ def test_removed_binding_keys_are_reported_with_commands_that_remove_only_those_
     management, removed = broker.start_management(), ['order.cancelled', 'refund.#', 'a.*', "it's ~ 5%/é+"]
     bridge = start(with_keys('order.paid', *removed))
     bridge.reload(with_keys('order.paid'))
-    doctor = 'bridge', 'doctor', bridge.config_path, '--management', management
-    lines = {line.text for line in bridge.lines('BRIDGE-SOURCE-DIFFERS')}
+    doctor = 'bridge', 'doctor', bridge.config_path, '--management', management.replace('//', f'//{USER}:{PASSWORD}@')
+    lines = {line.text.replace('http://HOST:15672', management) for line in bridge.lines('BRIDGE-SOURCE-DIFFERS')}
     assert len(lines) == len(removed) and lines <= set(findings('risk', *doctor).splitlines())
     for line in lines:
-        command = line[line.index('curl'):].replace('USER', shlex.quote(f'{USER}:{PASSWORD}')).replace('http://HOST:15672', management)
+        command = line[line.index('curl'):].replace('USER', shlex.quote(f'{USER}:{PASSWORD}'))
         subprocess.run(f'{command} -fsS', shell=True, check=True)
     assert 'still bound' not in findings('risk', *doctor)
     for key in *removed, 'order.paid':

@@ -29,6 +29,14 @@ def test_a_monitoring_user_without_permissions_gets_the_command_that_helps(bus):
     assert site.doctor().wrong == ''
 
 
+def test_a_failed_management_flag_is_not_asked_for_again(bus, api):
+    site = Diagnosed(bus, api.url, binding() | ORDERED)
+    site.declare_exchange()
+    site.set_tags(site.monitoring_user, '')
+    report = site.doctor()
+    assert 'HTTP 401' in report.wrong and 'needs the management API' in report.unseen and 'add --management' not in report.unseen
+
+
 @pytest.fixture
 def https_management(broker):
     """The URL of a second listener of the management API, with a certificate of the broker's CA."""
@@ -79,6 +87,24 @@ def test_without_the_configure_permission_an_exchange_is_unseen_or_read_from_the
     for report in site.check_online(management=True), site.doctor():
         assert finding in report.problems and 'shop' not in report.unseen
         assert (TRANSIENT in report.risk) == (bus.broker.version != releases.NEWEST)
+
+
+def test_the_types_of_builtin_exchanges_are_known_without_the_management_api(bus, api):
+    names = 'direct', 'fanout', 'headers', 'match', 'topic', 'rabbitmq.trace'
+    site = Diagnosed(bus, api.url, *(binding(f'q{number}', exchange=f'amq.{name}', keys=['order.*']) for number, name in enumerate(names)))
+    report = site.check_online()
+    assert 'amq.' not in report.unseen and report.problems.count('exchange "amq.') == 4
+    assert report.problems == site.check_online(management=True).problems
+
+
+@pytest.mark.parametrize('option', ['true', 'false'])
+def test_a_strict_pool_needs_no_quorum_key_if_the_url_makes_it_a_quorum_queue(bus, api, start_bridge, option):
+    source = {'notifications': {'pool': 'orders', 'single_active_consumer': True}}
+    site = Diagnosed(bus, api.url, {'from': source, 'strict': True, 'delivery_limit': 'none', **ORDERED})
+    site.write_config(bus.url(rabbit_quorum_queue=option))
+    bridge = start_bridge(site.config, services=False).ready()
+    assert ('quorum' in str(declared(bus)[0]['orders'])) == (option == 'true')
+    assert any('does not imply "quorum"' in line.text for line in bridge.lines('BRIDGE-CONFIG')) == (option == 'false')
 
 
 @pytest.mark.parametrize('durable', [False, True])

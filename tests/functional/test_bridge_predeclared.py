@@ -93,13 +93,25 @@ def test_nothing_is_declared_even_with_all_permissions(bus, api, start_bridge):
     bridge.wait_log('BRIDGE-DEAD-LETTER-FAILED')
     bridge.wait_log('BRIDGE-PARK-FAILED')
 
-    assert site.client.code('/in') == (503, 'no_queue')
+    status, problem = site.client.send('/in')[:2]
+    assert (status, problem['code']) == (503, 'no_queue') and 'celadon bridge definitions' in problem['detail']
     assert 'remove --declare' in run_program('bridge', 'send', site.path, '{}', '--route', 'orders', '--declare').stderr
     wrong = Report('bridge', 'check', '--online', site.path).wrong
     assert all(f'{section[:-1]} "{item["name"]}" is missing' in wrong for section in ('queues', 'exchanges') for item in site.definitions[section])
     Admin(bridge).wait_for_note('4 more queues or exchanges are missing')
     assert declared(bus) == before
     assert bridge.drain() == 0
+
+
+@pytest.mark.parametrize('subcommand', ['summary', 'list'])
+def test_a_missing_dead_letter_queue_is_an_error_only_if_the_bridge_cannot_declare_it(bus, api, subcommand):
+    site = Site(bus, api)
+    site.import_without('queues', DEAD_LETTERS)
+
+    done = run_program('bridge', 'dead-letters', subcommand, site.path)
+    assert done.returncode == 1 and f'queue {DEAD_LETTERS} is missing' in done.stderr
+    done = run_program('bridge', 'dead-letters', subcommand, check_config(site.config.replace('declare: false', 'declare: true'))[2])
+    assert done.returncode == 0 and 'missing' not in done.stderr
 
 
 @pytest.fixture
