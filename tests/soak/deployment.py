@@ -4,6 +4,7 @@
 The commands, the values to replace, the secrets of each host, the open ports and the short timeouts are all read from the manual."""
 
 import contextlib
+import functools
 import pathlib
 import re
 import subprocess
@@ -18,6 +19,7 @@ PAGE, EXAMPLE = 'operations/production-deployment.md', ROOT / 'examples/producti
 FOLDER, UNIT, CONFIG = '/root/production', 'celadon-bridge@shop', '/etc/celadon/shop.yaml'
 
 
+@functools.cache
 def section(heading, page=PAGE):
     return re.search(rf'^#+ {heading}\n(.*?)(?=^##|\Z)', (ROOT / 'docs' / page).read_text(), re.MULTILINE | re.DOTALL)[1]
 

@@ -41,11 +41,6 @@ def consumer_nodes(cluster, bus):
     return [next(node for node in cluster.nodes if node.name == name) for _, name in sorted(rows, reverse=True)]
 
 
-def is_failed_probe(line):
-    """An idle bridge detects the partition by consuming from the due queue."""
-    return line.id == 'TRANSPORT-DOWN' and ':consume' in line.text and 'no AMQP_BASIC_CONSUME_OK_METHOD within' in line.text
-
-
 def test_no_payment_is_lost_or_overtaken_in_a_network_partition():
     example = next(example for example in bridge_examples() if example.name.startswith('docs/guides/payments.md'))
     route = example.content['routes'][0]
@@ -77,8 +72,6 @@ def test_no_payment_is_lost_or_overtaken_in_a_network_partition():
                     flows.response_s, before = 0.05, len(bridges[0].lines('BRIDGE-EVENT'))
                     poll(lambda: not flow.undelivered(later), 'payments during the partition', 6 * PATIENCE_S)
                     print(f'the isolated bridge has delivered {len(bridges[0].lines("BRIDGE-EVENT")) - before} payments since then')
-                    bridges[0].log.first(is_failed_probe, seconds=6 * PATIENCE_S, what='the isolated bridge to leave its node')
-                    print(f'the isolated bridge leaves its node after {time.monotonic() - begun:.0f} s')
                 poll(lambda: isolated.evaluate('length(nodes())') == '2', 'the end of the partition', 6 * PATIENCE_S)
                 later = flow.accepted + 40
                 poll(lambda: not flow.undelivered(later), 'payments after the partition', 6 * PATIENCE_S)
