@@ -54,6 +54,10 @@ def test_no_payment_is_lost_or_overtaken_in_a_network_partition():
         def start_bridge():
             return stack.enter_context(Bridge(installation.bridge_config()[0], environment=installation.environment)).ready()
 
+        # The upkeep of a binding also detects a partition. Without a binding, the bridge has only its own queues for that.
+        assert start_bridge().drain() == 0
+        installation.config['routes'] = [dict(own, **{'from': {'queue': own['from']['binding']['queue']}}) if 'binding' in own['from'] else own
+                                         for own in installation.config['routes']]
         bridges = [start_bridge(), start_bridge()]
         while len(set(consumer_nodes(cluster, bus))) < 2:  # each bridge picks its node at random
             assert bridges.pop().drain() == 0
@@ -72,6 +76,9 @@ def test_no_payment_is_lost_or_overtaken_in_a_network_partition():
                     flows.response_s, before = 0.05, len(bridges[0].lines('BRIDGE-EVENT'))
                     poll(lambda: not flow.undelivered(later), 'payments during the partition', 6 * PATIENCE_S)
                     print(f'the isolated bridge has delivered {len(bridges[0].lines("BRIDGE-EVENT")) - before} payments since then')
+                    line = bridges[0].log.first(lambda line: line.id == 'TRANSPORT-DOWN' and ':consume' in line.text,
+                                                seconds=6 * PATIENCE_S, what='the isolated bridge to leave its node')
+                    print(f'the isolated bridge leaves its node after {time.monotonic() - begun:.0f} s: {line.text}')
                 poll(lambda: isolated.evaluate('length(nodes())') == '2', 'the end of the partition', 6 * PATIENCE_S)
                 later = flow.accepted + 40
                 poll(lambda: not flow.undelivered(later), 'payments after the partition', 6 * PATIENCE_S)

@@ -23,7 +23,6 @@ ROLLING_RESTARTS, RESTART_EVERY_S = (10, 300) if FULL else (1, 6)
 HANGING_S_MAX, KILLED_S_MAX, WEBHOOK_S_MAX, SILENT_S_MAX, SILENT_AS_SHIPPED_S_MAX = 10, 15, 15, 60, 200
 ALERT_S_MAX, OUTAGE_PAGE_S_MAX, BLOCKED_PAGE_S_MAX = 180, 360, 900
 PAYMENT_BYTES_MAX = 512 * 1024
-PREVIOUS_RELEASE = '07116fdc'
 GUIDE, API = 'guides/payments.md', replaced('https://api.example.com')
 SILENCES = {'frozen_host': lambda host: host.frozen(), 'dropped_packets': lambda host: host.dropping_packets(),
             'frozen_process': lambda host: host.frozen(rf'system.slice/system-celadon\x2dbridge.slice/{UNIT}.service')}
@@ -93,7 +92,7 @@ def test_the_densest_payments_are_delivered_and_larger_or_unreadable_payments_ar
 
 
 def test_a_downgrade_and_an_upgrade_keep_the_order_of_a_blocked_account(deployment):
-    previous = released_program(PREVIOUS_RELEASE)
+    previous = released_program()
     with open_shop(deployment) as shop, shop.traffic():
         shop.payments.send_poison('second')
         for version, path in {'downgrade': previous, 'upgrade': program()}.items():
