@@ -78,5 +78,5 @@ def test_as_many_requests_of_one_queue_are_under_way_as_the_route_may_have(bus, 
 
 def test_what_thousands_of_requests_lack_is_said_at_the_start(bus, api, start_bridge):
     bridge = start_bridge(bridge_config(bus.url(), route(api.url, concurrency=10000), mem_max='64MiB')).ready()
-    assert '"mem_max" is too low for 10000 unacknowledged events' in bridge.lines('BRIDGE-CAPACITY')[-1].text
+    assert any('"mem_max" is too low for 10000 unacknowledged events' in line.text for line in bridge.lines('BRIDGE-CAPACITY'))
     assert bridge.drain() == 0

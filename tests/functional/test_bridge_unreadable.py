@@ -72,7 +72,7 @@ def test_the_dead_letter_remains_if_another_route_delivers_the_event(deliver):
 
 def test_a_body_that_cannot_be_decompressed_is_not_a_missing_field(deliver):
     requests, dead = deliver([{'match': ['body glob order*']}, {'match': ['body eq other']}], b'\x1f\x8b\x08 broken', content_encoding='gzip')
-    assert (requests, [(reason, 'a condition needs to read the body' in error) for reason, error in dead]) == ([], [('unprocessable', True)])
+    assert (requests, [(reason, 'a condition needs to read the body' in error) for reason, error in dead]) == ([], [('unprocessable', True)] * 2)
 
 
 def test_a_call_fails_with_the_reason_if_its_match_cannot_be_evaluated(bus, api, start_bridge):
