@@ -49,6 +49,12 @@ class Ledger:
         for step in [*range(100, count, 100), count]:
             poll(lambda step=step: len(set(self.accepted)) >= step, f'{step} accepted events')
 
+    def wait_while_progressing(self, holds, what):
+        """Each newly accepted event restarts the timeout. Near mem_max, the broker redelivers the whole prefetch for fewer and fewer events."""
+        while not holds():
+            seen = len(set(self.accepted))
+            poll(lambda seen=seen: holds() or len(set(self.accepted)) > seen, f'{what}, or more than {seen} accepted events')
+
     def assert_complete_and_in_order(self):
         self.wait_for(len(self.accounts))
         first_accepted = list(dict.fromkeys(self.accepted))
@@ -126,7 +132,7 @@ def test_a_blocked_key_that_fills_mem_max_stalls_visibly_and_keeps_the_order(bus
     ledger.failing = {0}
     ledger.publish(bus, [number % 2 for number in range(count)], 'x' * 64 * KIB)
     active, standby = (start_bridge(config(bus.url(), ledger, f'{mib}MiB', prefetch=5000), services=False).ready() for _ in range(2))
-    poll(lambda: active.lines('BRIDGE-ORDER-MEMORY') or standby.lines('BRIDGE-ORDER-MEMORY'), 'a stall')
+    ledger.wait_while_progressing(lambda: active.lines('BRIDGE-ORDER-MEMORY') or standby.lines('BRIDGE-ORDER-MEMORY'), 'a stall')
     if not active.lines('BRIDGE-ORDER-MEMORY'):  # each resubscription activates the other bridge
         active, standby = standby, active
     wait_held(active, count - len(ledger.accepted))
