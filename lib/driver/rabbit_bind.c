@@ -36,11 +36,11 @@ enum {
         LATE_LOOK_MS = 10000,
         UPKEEP_MS_EACH = 100, /* per binding: a binding can be deleted, and RabbitMQ 4.3 is slow to check
                                * one */
-        PASSIVE_UPKEEP_MS_EACH = 44, /* a deletion among a thousand bindings is noticed within a minute */
+        PASSIVE_UPKEEP_MS_EACH = 22, /* a deletion among 2,000 bindings is noticed within a minute */
 };
 
-/* The number of bindings in all transports of the process. */
-static atomic_uint bindings_n;
+/* The numbers of bindings in all transports of the process. Many bindings of one kind must not slow the upkeep of the other kind. */
+static atomic_uint bindings_n, passive_bindings_n;
 /* When any transport last started to poll for a missing exchange. */
 static _Atomic int64_t looked_at_ns;
 
@@ -62,11 +62,16 @@ struct rabbit_binding {
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
+static atomic_uint *counter_of(const rabbit_binding *b)
+{
+        return b->passive ? &passive_bindings_n : &bindings_n;
+}
+
 static void binding_unref(rabbit_binding *b)
 {
         if (--b->refs > 0)
                 return;
-        atomic_fetch_sub(&bindings_n, 1);
+        atomic_fetch_sub(counter_of(b), 1);
         free(b->queue);
         free(b->exchange);
         free(b->key);
@@ -79,9 +84,9 @@ static rabbit_binding *binding_new(const cel_queue *queue)
 
         if (!b)
                 return NULL;
-        atomic_fetch_add(&bindings_n, 1);
         b->refs = 1;
         b->passive = queue->exchange_passive;
+        atomic_fetch_add(counter_of(b), 1);
         b->fanout = queue->fanout;
         b->queue = strdup(queue->name);
         b->exchange = strdup(queue->exchange);
@@ -279,7 +284,7 @@ static void note_bound(cel_ctx *ctx, rabbit *bus, rabbit_binding *b)
                 b->survived = false; /* if the exchange vanishes now, it was deleted on purpose */
                 b->due = cel_time_add_ms(
                         cel_ctx_now(ctx),
-                        cel__amqp_upkeep_ms(atomic_load(&bindings_n),
+                        cel__amqp_upkeep_ms(atomic_load(counter_of(b)),
                                             b->passive ? PASSIVE_UPKEEP_MS_EACH : UPKEEP_MS_EACH));
         }
         cel__amqp_get_version(bus->consuming, b->version);
