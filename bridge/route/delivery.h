@@ -35,6 +35,9 @@ void bridge_note_key(bridge_delivery *d, const bridge_event *event);
 /* Handle it for one route, which it may not match. Returns as bridge_deliver(). */
 int bridge_deliver_event(cel_ctx *ctx, bridge_delivery *d, const bridge_event *event);
 
+/* Dead-letter an event whose fields cannot be read. Returns as bridge_deliver(), or `error` if the event is not the cause of that error. */
+int bridge_dead_letter_unreadable(cel_ctx *ctx, bridge_delivery *d, const bridge_event *event, int error);
+
 /* As bridge_deliver_invalid(), for one of the routes of a source. */
 int bridge_deliver_invalid_to(cel_ctx *ctx, bridge_route *route, const bridge_inlet *inlet,
                               const cel_message *message, int error, const char *why);

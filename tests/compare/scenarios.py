@@ -66,6 +66,17 @@ def broker_alarm(trial):
     trial.finish(trial.start_bridge, config)
 
 
+@scenario
+def unreadable_events(trial):
+    """100 routes share a source, and cannot evaluate their conditions for 200 events"""
+    orders = trial.account('orders')
+    trial.publish(orders, texts(5) * 200)  # too long for a regular expression
+    route = trial.route(orders, match=['json:/payload/text regex ^y'])
+    config = trial.config(route, *(route | {'name': f'tenant{number}'} for number in range(99)))
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
 def command_route(bridge, account, command):
     assert Admin(bridge).post(f'/routes/{account.name}/{command}').status == 200
 

@@ -326,3 +326,26 @@ def test_a_replay_reaches_every_route_that_could_not_read_the_event(bus, api, st
     api.answered.wait_for(2)
     assert bridge.drain() == 0
     assert by_route(api) == {'first': keys(1), 'second': keys(1)}
+
+
+@pytest.mark.long
+@pytest.mark.sanitized
+@pytest.mark.parametrize('tenants_n, dead_letters', [(8, 8), (9, 1), (12, 1)])
+def test_many_routes_that_cannot_evaluate_their_conditions_share_one_dead_letter(bus, api, start_bridge, share, tenants_n, dead_letters):
+    tenants = [f'tenant{number}' for number in range(tenants_n)]
+    config = share(*tenants[:3], 'audit', *tenants[3:], own={name: {'match': ['json:/payload/number eq 1']} for name in tenants})
+    queues = [f'celadon.dead.{name}' for name in tenants]
+    bridge = start_bridge(config + 'mem_max: 8MiB\n').ready()
+    bus.publish(notification(1, data=[[1]] * 30_000))
+    api.answered.wait_for(1)
+    poll(lambda: sum(left(bus, *queues)) >= dead_letters, 'the dead letters')
+    assert bridge.drain() == 0
+    assert by_route(api) == {'audit': keys(1)}
+
+    bridge = start_bridge(config).ready()
+    done = run_program('bridge', 'replay', bridge.config_path, '--reason', 'too_large')
+    assert done.stdout.startswith(f'{dead_letters} replayed'), done
+    expected = {name: keys(1) for name in tenants} | {'audit': keys(1, 1) if dead_letters == 1 else keys(1)}
+    api.answered.wait_for(sum(map(len, expected.values())))
+    assert bridge.drain() == 0
+    assert by_route(api) == expected and not any(left(bus, *queues))
