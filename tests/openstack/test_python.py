@@ -52,6 +52,8 @@ def test_one_service_is_switched_and_back_as_the_manual_says(bus):
             cloud.root.stop('nova-compute')
             cloud.root.run('sh', '-c', f'{command} /etc/nova/nova.conf.d/celadon.conf')
             cloud.start('nova-compute')
+            # Before nova-compute consumes, it sets the servers that are already scheduled to ERROR.
+            poll(lambda: bus.queue(f'compute.{socket.gethostname()}').consumers == 1, 'the consumer of nova-compute', START_S)
             cloud.make(name, THINGS)
             assert any('TRANSPORT-UP' in line for line in cloud.root.logs['nova-compute'].items()) == is_ours
 
