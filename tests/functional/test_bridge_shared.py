@@ -349,3 +349,23 @@ def test_many_routes_that_cannot_evaluate_their_conditions_share_one_dead_letter
     api.answered.wait_for(sum(map(len, expected.values())))
     assert bridge.drain() == 0
     assert by_route(api) == expected and not any(left(bus, *queues))
+
+
+@pytest.mark.long
+def test_an_unreadable_event_for_one_route_is_replayed_to_that_route_only(bus, api, start_bridge, share):
+    bridge = start_bridge(share('first', 'second', own={'second': {'status': {200: 'reject'}}})).ready()
+    bus.publish(notification(1, data='x' * 1_500_000))
+    api.answered.wait_for(2)
+    poll(lambda: left(bus, 'celadon.dead.second') == [1], 'the rejected event')
+    assert bridge.drain() == 0
+
+    assert run_program('bridge', 'replay', bridge.config_path).stdout.startswith('1 replayed')
+    bridge = start_bridge(share('first', 'second') + 'mem_max: 8MiB\n').ready()
+    poll(lambda: sum(left(bus, 'celadon.dead.first', 'celadon.dead.second')) == 1, 'the event that is too large')
+    assert bridge.drain() == 0
+
+    bridge = start_bridge(share('first', 'second')).ready()
+    assert run_program('bridge', 'replay', bridge.config_path).stdout.startswith('1 replayed')
+    api.answered.wait_for(3)
+    assert bridge.drain() == 0
+    assert by_route(api) == {'first': keys(1), 'second': keys(1, 1)}
