@@ -346,11 +346,13 @@ def test_a_route_that_is_full_of_large_events_leaves_another_route_its_concurren
     poll(lambda: len(held_api.held) == 1 + 16, '16 requests in flight')
 
 
-def test_two_full_routes_leave_memory_for_a_large_event_with_two_copies(bus, held_api, start):
-    bridge = start(128, first=BLOCKING, second=BLOCKING, jq={'to': JQ})
+@pytest.mark.parametrize('to', [SET, {'transform': {'jq': '{account}'}}], ids=['transform', 'jq'])
+def test_two_full_routes_leave_memory_for_a_large_event_with_two_copies(bus, held_api, start, to):
+    """A copy is charged before it is made. jq's result is small, because printing 8 MiB can exceed jq's limit of CPU time."""
+    bridge = start(128, first=BLOCKING, second=BLOCKING, copying={'to': to})
     for name in 'first', 'second':
         fill(bus, bridge, name, [event('held', MIB, is_dense=False)], 10)
-    publish(bus, 'jq', [event('free', 8 * MIB, is_dense=False), event('free', 200)])
+    publish(bus, 'copying', [event('free', 8 * MIB, is_dense=False), event('free', 200)])
     poll(lambda: len(held_api.accepted) == 2, 'both events')
 
 
