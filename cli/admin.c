@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Asking a bridge's admin endpoints, over TCP or a Unix socket. */
+#include "bridge/inspect/time_limit.h"
 #include "cli/cli.h"
 
 #include "bridge/config/admin_address.h"
@@ -63,7 +64,8 @@ static int send_request(cel_ctx *ctx, const char *address, const char *path, con
 
 int cli_admin_ask(cel_ctx *ctx, const char *address, const char *path, json_t **ret_json)
 {
-        return send_request(ctx, address, path, NULL, ANSWER_MS_MAX, ret_json);
+        return bridge_name_time_limit(ctx, send_request(ctx, address, path, NULL, ANSWER_MS_MAX, ret_json),
+                                      ANSWER_MS_MAX, NULL);
 }
 
 int cli_admin_post(cel_ctx *ctx, const char *address, const char *path, const char *body, int64_t timeout_ms,

@@ -3,6 +3,7 @@
  * celadon bus: inspect and maintain the embedded broker; publish, get and move messages on any broker. */
 #include <celadon/bus.h>
 
+#include "bridge/inspect/time_limit.h"
 #include "cli/cli.h"
 
 #include "bridge/config/transport_url.h"
@@ -174,14 +175,14 @@ static int publish(cel_ctx *ctx, job *j)
         int r = cel_transport_open(ctx, j->url, &bus);
 
         if (r >= 0)
-                r = cli_connect(ctx, bus);
+                r = cli_connect(ctx, bus, j->timeout_ms);
         if (r >= 0)
                 r = j->lines ? publish_lines(ctx, j, bus)
                              : publish_one(ctx, j, bus,
                                            (cel_message){.body = j->body, .body_bytes = j->body_bytes});
         if (r >= 0 && j->json)
                 cli_print_json(stdout, json_pack("{s:b}", "sent", 1));
-        return r;
+        return cli_name_timeout(ctx, r, j->timeout_ms);
 }
 
 /* As it is; it ends its line if it does not do so itself. */
@@ -216,9 +217,10 @@ static int receive_next(cel_ctx *ctx, const job *j, cel_consumer *consumer, int6
                     state.consumers > 0) /* a slow quorum queue reports no consumers */
                         return cel_consumer_try_receive(consumer, ret_delivery) >= 0;
         } while (r >= 0 && cel_ctx_now(ctx).ns < until.ns);
-        return r < 0 ? r
-                     : cel_fail(ctx, CEL_ETIMEDOUT, "timed out waiting for the messages of queue \"%s\"",
-                                j->queue);
+        if (r < 0)
+                return r;
+        r = cel_fail(ctx, CEL_ETIMEDOUT, "timed out waiting for the messages of queue \"%s\"", j->queue);
+        return bridge_name_time_limit(ctx, r, SILENT_MS_MAX, NULL);
 }
 
 /* Pass a message on, and acknowledge it if that succeeds. The consumer is cancelled before the last acknowledgement, or else the broker would
@@ -263,7 +265,7 @@ static int consume(cel_ctx *ctx, job *j, int64_t wait_ms, message_fn pass_on)
         int closed = cel_consumer_close(ctx, consumer);
         if (j->unsettled)
                 cel_delivery_settle(CEL_TAKE(j->unsettled), CEL_SETTLE_REQUEUE);
-        return r < 0 ? r : closed;
+        return r < 0 ? r : bridge_name_time_limit(ctx, closed, SILENT_MS_MAX, NULL);
 }
 
 /* *ret_bus is the caller's, also after a failure. */
@@ -278,7 +280,7 @@ static int open_source(cel_ctx *ctx, const job *j, cel_transport **ret_bus)
         cel_bus_messages_free(first, n);
         if (r >= 0)
                 r = cel_transport_open(ctx, j->url, ret_bus);
-        return r < 0 ? r : cli_connect(ctx, *ret_bus);
+        return r < 0 ? r : cli_connect(ctx, *ret_bus, 0);
 }
 
 static int print_message(cel_ctx *ctx, const job *j, const cel_message *message)
@@ -308,7 +310,7 @@ static int publish_moved(cel_ctx *ctx, const job *j, const cel_message *message)
 {
         CEL_WITHIN_MS(ctx, j->timeout_ms);
 
-        return publish_one(ctx, j, j->target, *message);
+        return cli_name_timeout(ctx, publish_one(ctx, j, j->target, *message), j->timeout_ms);
 }
 
 static int move(cel_ctx *ctx, job *j)
@@ -319,7 +321,7 @@ static int move(cel_ctx *ctx, job *j)
         int r = open_source(ctx, j, &source);
 
         if (r >= 0 && j->to_url && (r = cel_transport_open(ctx, j->to_url, &target)) >= 0)
-                r = cli_connect(ctx, target);
+                r = cli_connect(ctx, target, 0);
         j->source = source;
         j->target = target ? target : source;
         if (r >= 0)

@@ -286,7 +286,7 @@ static int run_on_both_transports(cel_ctx *ctx, void *arg)
         if (r >= 0)
                 r = cel_transport_open(ctx, load->bus, &load->far);
         if (r >= 0)
-                r = cli_connect(ctx, load->near);
+                r = cli_connect(ctx, load->near, 0);
         if (r >= 0)
                 r = load->run(ctx, load->arg);
         if (r < 0)

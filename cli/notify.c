@@ -81,11 +81,11 @@ static int send_notification(cel_ctx *ctx, void *arg)
         if (r >= 0)
                 r = cel_notifier_new(ctx, bus, &j->options, &notifier);
         if (r >= 0 && j->options.retry == 0) /* a wrong password need not be tried until the timeout */
-                r = cli_connect(ctx, bus);
+                r = cli_connect(ctx, bus, j->timeout_ms);
         if (r >= 0)
                 r = cel_notify(ctx, notifier, j->priority, j->event_type, CEL_TAKE(j->payload), j->context);
         if (r < 0)
-                cli_say_error(ctx, &cli_notify, r);
+                cli_say_error(ctx, &cli_notify, cli_name_timeout(ctx, r, j->timeout_ms));
         else if (j->json)
                 cli_print_json(stdout, json_pack("{s:b}", "sent", 1));
         if (r >= 0)

@@ -79,8 +79,8 @@ static int add_server(cel_ctx *ctx, ping_round *round, const char *name)
         if (i < round->n && strcmp(round->servers[i].name, name) == 0)
                 return 0;
         if (round->n == SERVERS_MAX)
-                return cel_fail(ctx, CEL_EFULL, "topic \"%s\" has more than %d servers", round->topic,
-                                SERVERS_MAX);
+                return cel_fail(ctx, CEL_EFULL, "topic \"%s\" has more than %d servers (fixed limit)",
+                                round->topic, SERVERS_MAX);
         char *copy = strdup(name);
         ping_server *servers = copy ? realloc(round->servers, (round->n + 1) * sizeof(*servers)) : NULL;
         if (!servers) {
@@ -189,7 +189,7 @@ static int ask(cel_ctx *ctx, job *j, ping_server *server)
                 return 0;
         }
         if (r < 0 && r != CEL_EACCESS) /* it may be asked all the same */
-                return r;
+                return cli_name_timeout(ctx, r, j->timeout_ms);
         int64_t begun_ns = cel_ctx_now(ctx).ns;
         r = cel_rpc_call(ctx, j->client, &(cel_rpc_options){.server = server->name}, method, NULL, NULL);
         server->took_us = (cel_ctx_now(ctx).ns - begun_ns) / CEL_NS_PER_US;
@@ -366,7 +366,7 @@ static void tell_round(job *j)
 
 static int ask_once(cel_ctx *ctx, job *j)
 {
-        int r = cli_connect(ctx, j->bus);
+        int r = cli_connect(ctx, j->bus, 0);
 
         if (r >= 0)
                 r = find_servers(ctx, j);

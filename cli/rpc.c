@@ -58,7 +58,7 @@ static int call_or_cast(cel_ctx *ctx, void *arg)
         if (r >= 0)
                 r = cel_rpc_client_new(ctx, bus, &j->target, &j->options, &client);
         if (r >= 0)
-                r = cli_connect(ctx, bus);
+                r = cli_connect(ctx, bus, j->options.timeout_ms);
         if (r >= 0 && j->is_call)
                 r = cel_rpc_call(ctx, client, &at_once, j->method, json_incref(j->args), &result);
         else if (r >= 0)
@@ -68,7 +68,7 @@ static int call_or_cast(cel_ctx *ctx, void *arg)
                 r = cel_rpc_call(ctx, client, NULL, j->method, json_incref(j->args), &result);
         }
         if (r < 0)
-                print_error(ctx, j, r);
+                print_error(ctx, j, cli_name_timeout(ctx, r, j->options.timeout_ms));
         else if (j->json)
                 cli_print_json(stdout, j->is_call ? json_pack("{s:O}", "result", result)
                                                   : json_pack("{s:b}", "sent", 1));

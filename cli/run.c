@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * How verbs run and end: asked to, interrupted, or with nobody left who reads what they print. */
+#include "bridge/inspect/time_limit.h"
 #include "cli/cli.h"
 
 #include <celadon/celadon.h>
@@ -126,11 +127,15 @@ int cli_run_tasks(cel_ctx *ctx, const char *name, size_t n, cel_task_fn fn, void
         return r < 0 ? r : closed;
 }
 
-int cli_connect(cel_ctx *ctx, cel_transport *bus)
+int cli_name_timeout(cel_ctx *ctx, int r, int64_t timeout_ms)
+{
+        return bridge_name_time_limit(ctx, r, timeout_ms, "--timeout");
+}
+
+int cli_connect(cel_ctx *ctx, cel_transport *bus, int64_t timeout_ms)
 {
         enum { CONNECT_MS = 10000 };
-        bool is_limited = cel_ctx_deadline(ctx).ns != CEL_TIME_NEVER.ns;
-        CEL_WITHIN_MS(ctx, is_limited ? INT64_MAX : CONNECT_MS);
+        CEL_WITHIN_MS(ctx, timeout_ms > 0 ? timeout_ms : CONNECT_MS);
         cel_log_level before = cel_log_get_level();
         char text[512];
 
@@ -139,6 +144,10 @@ int cli_connect(cel_ctx *ctx, cel_transport *bus)
         cel_log_set_level(before);
         if (r != CEL_ETIMEDOUT)
                 return r;
+        if (timeout_ms > 0)
+                cli_name_timeout(ctx, r, timeout_ms);
+        else
+                bridge_name_time_limit(ctx, r, CONNECT_MS, NULL);
         snprintf(text, sizeof(text), "%s", cel_ctx_error_text(ctx, r));
         return cel_fail(ctx, CEL_ECLOSED, "%s", text);
 }

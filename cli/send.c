@@ -173,7 +173,7 @@ static int publish_message(cel_ctx *ctx, void *arg)
                 message.content_type = "application/json";
         int r = cel_transport_open(ctx, j->broker_url, &bus);
         if (r >= 0)
-                r = cli_connect(ctx, bus);
+                r = cli_connect(ctx, bus, j->timeout_ms);
         if (r >= 0 && j->declare && !*j->address.exchange) { /* a queue that is there is used as it is */
                 r = cel_transport_inspect_queue(ctx, bus, queue.name, &(cel_queue_state){0});
                 if (r == CEL_ENOTFOUND)
@@ -190,7 +190,7 @@ static int publish_message(cel_ctx *ctx, void *arg)
                         "no queue is bound to exchange \"%s\" with routing key \"%s\": start the bridge once, so that it declares its queues",
                         j->address.exchange, j->address.routing_key);
         else if (r < 0)
-                cli_say_error(ctx, &cli_bridge_send, r);
+                cli_say_error(ctx, &cli_bridge_send, cli_name_timeout(ctx, r, j->timeout_ms));
         else if (j->json)
                 cli_print_json(stdout, json_pack("{s:s, s:s}", "exchange", j->address.exchange, "routing_key",
                                                  j->address.routing_key));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * celadon bridge skip: dead-letter the event that blocks an ordered route. */
+#include "bridge/inspect/time_limit.h"
 #include "cli/dead_letter_flags.h"
 
 #include "bridge/text/json.h"
@@ -71,16 +72,15 @@ static int skip_in_route(cel_ctx *ctx, const job *j, const char *name)
         bridge_text_puts(&body, "{\"id\": ");
         bridge_text_put_json(&body, j->id, strlen(j->id));
         bridge_text_puts(&body, "}");
+        int64_t limit_ms = (route ? route->to.timeout_ms : UNKNOWN_TIMEOUT_MS) + RESPONSE_MARGIN_MS;
         int r = path.error < 0 || body.error < 0
                         ? CEL_ENOMEM
-                        : cli_admin_post(ctx, j->address, path.bytes, body.bytes,
-                                         (route ? route->to.timeout_ms : UNKNOWN_TIMEOUT_MS) +
-                                                 RESPONSE_MARGIN_MS,
-                                         &response);
+                        : cli_admin_post(ctx, j->address, path.bytes, body.bytes, limit_ms, &response);
 
         bridge_text_fini(&path);
         bridge_text_fini(&body);
         if (r < 0) {
+                bridge_name_time_limit(ctx, r, limit_ms, route ? "to.timeout plus a fixed margin" : NULL);
                 cli_say_error(ctx, &cli_bridge_skip, r);
                 return r == CEL_EINVAL ? CLI_REMOTE : cli_status_of(r);
         }

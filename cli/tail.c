@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * celadon bridge tail: a copy of what routes get. */
+#include "bridge/inspect/time_limit.h"
 #include "cli/cli.h"
 
 #include "bridge/inspect/brokers.h"
@@ -78,7 +79,8 @@ static int print(cel_ctx *ctx, const cel_notification *notification, void *arg)
 static int open_taps(cel_ctx *ctx, job *j, const bridge_part *part)
 {
         const bridge_config *config = &part->config;
-        CEL_WITHIN_MS(ctx, part->broker ? OTHERS_MS_MAX : READY_MS_MAX);
+        int64_t limit_ms = part->broker ? OTHERS_MS_MAX : READY_MS_MAX;
+        CEL_WITHIN_MS(ctx, limit_ms);
         cel_transport *bus;
         int r = config->routes_n > 0 ? cel_transport_open(ctx, config->transport, &bus) : 0;
 
@@ -101,7 +103,7 @@ static int open_taps(cel_ctx *ctx, job *j, const bridge_part *part)
                 cli_say_error(ctx, &cli_bridge_tail, r);
                 r = 0;
         }
-        return r;
+        return bridge_name_time_limit(ctx, r, limit_ms, NULL);
 }
 
 /* Go from broker to broker; one that is away is named, and left out. */

@@ -56,7 +56,7 @@ static const char *read_text(const cli_value *value, const char *text, void *mem
         if (!chosen)
                 return expected;
         if (list && list->n == CLI_LIST_MAX)
-                return "no more than 16 values";
+                return "no more than 16 values (fixed limit)";
         if (list)
                 list->texts[list->n++] = chosen;
         else

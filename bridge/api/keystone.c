@@ -129,7 +129,7 @@ static int put_endpoint(const bridge_keystone_config *config, const json_t *cata
                          config->region_name ? config->region_name : "");
                 return CEL_EAUTH;
         }
-        problem = strlen(url) > URL_BYTES_MAX ? "is too long"
+        problem = strlen(url) > URL_BYTES_MAX ? "is longer than 4 KiB (fixed limit)"
                   : strpbrk(url, "?#")        ? "has a ? or #"
                                               : bridge_url_problem(url);
         if (problem) {

@@ -28,7 +28,7 @@ const char *bridge_entry_path_cut(char *path, bridge_entry_path *ret_path)
                 if (!*segment && !rest && ret_path->n > 0)
                         break; /* the / at the end */
                 if (ret_path->n == BRIDGE_SEGMENTS_MAX)
-                        return "it has more than 16 segments";
+                        return "it has more than 16 segments (fixed limit)";
                 problem = bridge_percent_decode(segment)
                                   ? segment_problem(segment)
                                   : "it has %00, or a % that is not followed by two hex digits";

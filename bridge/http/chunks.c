@@ -14,7 +14,7 @@ static const char *read_size(bridge_http_chunks *chunks, char c)
 {
         if (isxdigit((unsigned char)c)) {
                 chunks->left = chunks->left << 4 | (unsigned)(c <= '9' ? c - '0' : (c | ' ') - 'a' + 10);
-                return ++chunks->digits > DIGITS_MAX ? "a chunk is too large" : NULL;
+                return ++chunks->digits > DIGITS_MAX ? "a chunk is too large (fixed limit)" : NULL;
         }
         if (chunks->digits == 0 || (c != ';' && c != '\r'))
                 return "a chunk does not begin with its size";

@@ -91,7 +91,7 @@ static int give_up_reading(bridge_http_request *request, int r, const char *what
         if (r == CEL_ETIMEDOUT)
                 return refuse_request(request, 408, what);
         if (r == CEL_ETOOBIG)
-                return refuse_request(request, 413, "the body is too large");
+                return refuse_request(request, 413, "the body is too large (fixed limit)");
         if (r == CEL_ENOMEM)
                 return refuse_request(request, 503, "out of memory");
         request->connection->is_gone = true;
@@ -160,7 +160,8 @@ static int await_head(cel_ctx *ctx, bridge_http_request *request)
                         begin_silence(ctx, c, STALL_MS);
                 int r = read_more(ctx, c);
                 if (r <= 0)
-                        return give_up_reading(request, r, "the request headers did not arrive within 10 s");
+                        return give_up_reading(
+                                request, r, "the request headers did not arrive within 10 s (fixed limit)");
         }
 }
 

@@ -338,7 +338,8 @@ bool bridge_entry_message_make(bridge_incoming *in)
         if (made->whole.error)
                 in->outcome.problem = BRIDGE_PROBLEM_BUSY;
         if (!bridge_entry_fits(made->message.content_type) || !bridge_entry_fits(coding))
-                refuse_message(in, CEL_EINVAL,
-                               "Content-Type or Content-Encoding is longer than 255 bytes or is not UTF-8");
+                refuse_message(
+                        in, CEL_EINVAL,
+                        "Content-Type or Content-Encoding is longer than 255 bytes (fixed limit) or is not UTF-8");
         return !in->outcome.problem;
 }

@@ -16,7 +16,7 @@ bool bridge_entry_reject_id_or_type(bridge_incoming *in)
 {
         return bridge_problem_set(
                 in, BRIDGE_PROBLEM_UNPROCESSABLE,
-                "the Idempotency-Key, or the event's id or type, is longer than 255 bytes or is not UTF-8");
+                "the Idempotency-Key, or the event's id or type, is longer than 255 bytes (fixed limit) or is not UTF-8");
 }
 
 bool bridge_entry_put_text(bridge_incoming *in, char to[BRIDGE_ENTRY_TEXT_BYTES], const char *text)
@@ -51,7 +51,7 @@ static bool read_property(bridge_incoming *in, bridge_property property, const b
         const char *valid = NULL;
 
         if (is_set && (value.error || notes.has_control || !bridge_is_utf8(value.bytes)))
-                valid = "UTF-8 of at most 255 bytes, without control characters";
+                valid = "UTF-8 of at most 255 bytes (fixed limit), without control characters";
         else if (is_set && property >= BRIDGE_PROPERTY_PRIORITY)
                 valid = normalize_number(property, &value);
         if (value.error == CEL_ENOMEM)

@@ -146,7 +146,8 @@ static int read_text(cel_ctx *ctx, bridge_export_reader *reader, char **ret_text
         if (error == CEL_ENOMEM || !*ret_text)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
         if (error < 0 || ferror(reader->file))
-                return cel_fail(ctx, CEL_EINVAL, "%s", error < 0 ? "the line is too long" : strerror(errno));
+                return cel_fail(ctx, CEL_EINVAL, "%s",
+                                error < 0 ? "the line is longer than 1 GiB (fixed limit)" : strerror(errno));
         if (strlen(*ret_text) != *ret_n || !bridge_is_utf8(*ret_text))
                 return cel_fail(ctx, CEL_EINVAL,
                                 "its encoding is neither UTF-8 nor UTF-16: save the file as UTF-8");

@@ -3,6 +3,7 @@
 
 #include "bridge/config/transport_url.h"
 #include "bridge/inspect/queue_settings.h"
+#include "bridge/inspect/time_limit.h"
 #include "bridge/text/json.h"
 #include "bridge/text/text.h"
 #include "wire/url.h"
@@ -140,7 +141,7 @@ static int ask(cel_ctx *ctx, const asking *a, const char *path, json_t **ret_jso
         else if (r >= 0)
                 r = read_answer(ctx, response, &a->management, ret_json);
         bridge_text_fini(&url);
-        return r;
+        return bridge_name_time_limit(ctx, r, ANSWER_MS_MAX, NULL);
 }
 
 static const struct {

@@ -5,6 +5,7 @@
 #include "bridge/api/follow.h"
 #include "bridge/config/admin_address.h"
 #include "bridge/inspect/look.h"
+#include "bridge/inspect/time_limit.h"
 #include "bridge/request/target.h"
 #include "bridge/verdict/verdict.h"
 #include "bridge/yaml/checks.h"
@@ -118,7 +119,8 @@ static void look_at_api(cel_ctx *ctx, bridge_findings *f, const bridge_route_con
         const char *unfollowed;
         bool logs_in = route->to.auth.kind == BRIDGE_AUTH_OAUTH2 ||
                        route->to.auth.kind == BRIDGE_AUTH_KEYSTONE;
-        CEL_WITHIN_MS(ctx, logs_in ? MAX(route->to.timeout_ms, ENDPOINT_MS_MAX) : ENDPOINT_MS_MAX);
+        int64_t limit_ms = logs_in ? MAX(route->to.timeout_ms, ENDPOINT_MS_MAX) : ENDPOINT_MS_MAX;
+        CEL_WITHIN_MS(ctx, limit_ms);
         int r = bridge_target_open(ctx, route, commons, &target);
 
         if (r >= 0)
@@ -126,6 +128,7 @@ static void look_at_api(cel_ctx *ctx, bridge_findings *f, const bridge_route_con
                         ctx, target,
                         &(cel_http_request){.method = "OPTIONS", .url = url, .failure = &failure}, &response,
                         &unfollowed);
+        bridge_name_time_limit(ctx, r, limit_ms, limit_ms > ENDPOINT_MS_MAX ? "to.timeout" : NULL);
         bool defines_success = route->verdicts.answer && route->verdicts.answer->of[BRIDGE_OK].n > 0;
         if (r >= 0 && cel_http_response_status(response) == 200 && !defines_success &&
             accepts_any_path(ctx, target, url))

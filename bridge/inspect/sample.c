@@ -49,7 +49,7 @@ static int read_header(cel_headers *headers, const char *name, const json_t *val
         return r == CEL_EINVAL
                        ? complain(
                                  why, name,
-                                 "a valid header: a name has 1 to 255 bytes, and lists nest at most 16 levels deep")
+                                 "a valid header: a name has 1 to 255 bytes, and lists nest at most 16 levels deep (fixed limit)")
                        : r;
 }
 

@@ -5,6 +5,7 @@
  * before anything is consumed: requeueing where the limit cannot be reached, republishing where the broker accepts messages, and otherwise
  * the pass refuses. */
 #include "bridge/inspect/scan_methods.h"
+#include "bridge/inspect/time_limit.h"
 
 #include "bridge/inspect/look.h"
 #include "bridge/letter/copy.h"
@@ -267,7 +268,7 @@ static int scan_limited(cel_ctx *ctx, cel_transport *transport, const bridge_sca
         return options->state.messages > 0 || options->state.consumers > 0 ? refuse_to_read(ctx, r) : 0;
 }
 
-int bridge_scan(cel_ctx *ctx, cel_transport *transport, const bridge_scan_options *options)
+static int choose_method_and_scan(cel_ctx *ctx, cel_transport *transport, const bridge_scan_options *options)
 {
         bool seems_idle = options->state.messages == 0 && options->state.consumers == 0;
         int type = options->is_rabbit ? 0 : BRIDGE_QUEUE_CLASSIC;
@@ -291,4 +292,10 @@ int bridge_scan(cel_ctx *ctx, cel_transport *transport, const bridge_scan_option
                         ? requeue(ctx, transport, options, false)
                         : scan_limited(ctx, transport, options, type);
         return seems_idle && r == CEL_EACCESS ? 0 : r;
+}
+
+int bridge_scan(cel_ctx *ctx, cel_transport *transport, const bridge_scan_options *options)
+{
+        return bridge_name_time_limit(ctx, choose_method_and_scan(ctx, transport, options),
+                                      SCAN_SILENT_MS_MAX, NULL);
 }

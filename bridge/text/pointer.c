@@ -52,7 +52,7 @@ int bridge_pointer_parse(const char *text, size_t n, bridge_pointer *ret_pointer
                 return CEL_EINVAL;
         }
         if (tokens_n > BRIDGE_POINTER_TOKENS_MAX) {
-                *ret_why = "has more than 32 segments";
+                *ret_why = "has more than 32 segments (fixed limit)";
                 return CEL_EINVAL;
         }
         pointer.tokens = calloc(tokens_n + 1, sizeof(*pointer.tokens));

@@ -158,7 +158,7 @@ const char *bridge_header_name_problem(const char *name)
         if (!bridge_is_header_name(name))
                 return "is not a valid header name; use only letters, digits and -";
         if (strlen(name) > HEADER_NAME_BYTES_MAX)
-                return "is too long for a header name; use 255 bytes at most";
+                return "is too long for a header name; use 255 bytes at most (fixed limit)";
         return NULL;
 }
 
@@ -168,7 +168,7 @@ static const char *header_value_problem(const bridge_yaml_node *value)
         if (value->kind != BRIDGE_YAML_TEXT || bridge_yaml_is_null(value))
                 return "must have a string as its value";
         if (strlen(value->text) > HEADER_VALUE_BYTES_MAX)
-                return "has a value that is too long; use 8192 bytes at most";
+                return "has a value that is too long; use 8192 bytes at most (fixed limit)";
         for (const char *c = value->text; *c; c++)
                 if (((unsigned char)*c < ' ' && *c != '\t') || *c == 0x7F)
                         return "has a control character such as CR or LF in its value; remove it";

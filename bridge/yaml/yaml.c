@@ -193,7 +193,7 @@ static int count_node(builder *b, yaml_mark_t mark)
 {
         return ++b->nodes_n <= BRIDGE_YAML_NODES_MAX
                        ? 0
-                       : refuse_at(b, mark, "the file exceeds the limit of 1000000 values");
+                       : refuse_at(b, mark, "the file exceeds the fixed limit of 1000000 values");
 }
 
 static int check_depth(builder *b, yaml_mark_t mark, unsigned depth)
@@ -399,7 +399,8 @@ static int read_children(builder *b, bridge_yaml_node *parent, yaml_event_type_t
                 if (event.type == end)
                         return 0;
                 if (parent->kind == BRIDGE_YAML_MAP && parent->children_n == BRIDGE_YAML_KEYS_MAX)
-                        return refuse_at(b, event.start_mark, "this mapping has more than 1024 keys");
+                        return refuse_at(b, event.start_mark,
+                                         "this mapping has more than 1024 keys (fixed limit)");
                 r = read_child(b, &event, parent, depth, &child);
                 if (r < 0)
                         return r;

@@ -313,7 +313,8 @@ static int chore_request(cel_ctx *ctx, cel__amqp_channel *channel, chore_kind ki
                                 queue->name ? queue->name : queue->exchange);
         chore *c = once ? NULL : find_same_chore(channel, kind, queue);
         if (!c && channel->chores_n == CHORES_MAX)
-                return cel_fail(ctx, CEL_EFULL, "a channel has at most %d declarations and consumers",
+                return cel_fail(ctx, CEL_EFULL,
+                                "a channel has at most %d declarations and consumers (fixed limit)",
                                 CHORES_MAX);
         if (c ? ask_again(c) < 0 : !(c = chore_add(channel, kind, queue, once)))
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");

@@ -429,9 +429,10 @@ static int explain_unsent(cel_ctx *ctx, cel__amqp *amqp, const cel_message *mess
                         ctx, r,
                         "the message's exchange, routing key or a property is longer than AMQP's 255 bytes");
         case CEL_ETOOBIG:
-                snprintf(why, sizeof(why),
-                         "the message's headers exceed the broker's frame_max, or its body exceeds %d MiB",
-                         OUT_BYTES_MAX / (1024 * 1024));
+                snprintf(
+                        why, sizeof(why),
+                        "the message's headers exceed the broker's frame_max, or its body exceeds %d MiB (fixed limit)",
+                        OUT_BYTES_MAX / (1024 * 1024));
                 return explain_refused(ctx, amqp, message, r, why);
         default:
                 return r;

@@ -311,7 +311,7 @@ static cel__json_kind number_of(cel__json_reader *r, const cel__json *word)
                 return CEL__JSON_REAL;
         else if (r->flags & CEL__JSON_PYTHON || (r->flags & CEL__JSON_LONG_INTEGERS && !isinf(value)))
                 return CEL__JSON_WORD;
-        refuse_text(r, word->begin, "this number is too large");
+        refuse_text(r, word->begin, "this number is too large (fixed limit)");
         return CEL__JSON_NONE;
 }
 
@@ -450,7 +450,7 @@ __attribute__((always_inline)) static inline bool read_value(cel__json_reader *r
         if (!r->is_open)
                 return read_token(r, first, CEL__JSON_STRING, &r->value);
         if (r->depth == r->depth_max) {
-                refuse_text(r, r->at, "the value is nested too deep");
+                refuse_text(r, r->at, "the value is nested too deep (fixed limit)");
                 r->error = CEL_ETOOBIG;
                 return false;
         }

@@ -358,7 +358,7 @@ int cel__bus_publish(cel_ctx *ctx, cel__bus *bus, const cel_message *message, bo
 
         if (message->body_bytes > STORE_BODY_BYTES_MAX)
                 return cel_fail(ctx, CEL_ETOOBIG,
-                                "the message's body has %zu bytes, and at most %d are allowed",
+                                "the message's body has %zu bytes, and at most %d are allowed (fixed limit)",
                                 message->body_bytes, STORE_BODY_BYTES_MAX);
         int r = call_new(ctx, sizeof(*c), run_publish, &c);
         if (r < 0)
@@ -403,7 +403,8 @@ static int copy_text(cel_ctx *ctx, const char **text, char *copy)
         if (!*text)
                 return 0;
         if (strlen(*text) > TEXT_BYTES_MAX)
-                return cel_fail(ctx, CEL_EINVAL, "\"%.40s…\" is longer than %d bytes", *text, TEXT_BYTES_MAX);
+                return cel_fail(ctx, CEL_EINVAL, "\"%.40s…\" is longer than %d bytes (fixed limit)", *text,
+                                TEXT_BYTES_MAX);
         *text = strcpy(copy, *text);
         return 0;
 }

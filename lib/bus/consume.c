@@ -366,8 +366,8 @@ static int add_consumer(cel__bus *bus, cel__bus_consumer *consumer)
         while (i < bus->consumers_n && bus->consumers[i])
                 i++;
         if (i == CONSUMERS_MAX)
-                return store_refuse(&bus->store, CEL_EFULL, "a process has at most %d consumers",
-                                    CONSUMERS_MAX);
+                return store_refuse(&bus->store, CEL_EFULL,
+                                    "a process has at most %d consumers (fixed limit)", CONSUMERS_MAX);
         if (i == bus->consumers_n) {
                 cel__bus_consumer **more = realloc(bus->consumers, (i + 1) * sizeof(*more));
 

@@ -155,9 +155,10 @@ static int drop_full(store *s)
                 if (r < 0)
                         return r;
                 if (ready >= 0 && ready >= l->policy.length_max)
-                        result = store_refuse(s, CEL_ENACK,
-                                              "queue \"%s\" has %lld messages, its maximum length", l->name,
-                                              (long long)l->policy.length_max);
+                        result = store_refuse(
+                                s, CEL_ENACK,
+                                "queue \"%s\" has %lld messages, its maximum length (x-max-length)", l->name,
+                                (long long)l->policy.length_max);
                 else
                         s->targets[kept++] = s->targets[i];
         }

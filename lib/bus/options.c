@@ -44,7 +44,8 @@ int cel__bus_options_read(const cel__url *url, cel__bus_options *ret_options, ch
         int n = options.is_default ? default_file(options.file, sizeof(options.file))
                                    : snprintf(options.file, sizeof(options.file), "/%s", url->virtual_host);
         if (n >= (int)sizeof(options.file)) {
-                snprintf(why, why_bytes, "the path is longer than %zu bytes", sizeof(options.file) - 1);
+                snprintf(why, why_bytes, "the path is longer than %zu bytes (fixed limit)",
+                         sizeof(options.file) - 1);
                 return CEL_EINVAL;
         }
         *ret_options = options;

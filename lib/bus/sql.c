@@ -28,7 +28,7 @@ static const struct {
         {SQLITE_CORRUPT, CEL_EDECODE,
          "the file is damaged; \"sqlite3 FILE .recover\" recovers the readable data"},
         {SQLITE_CONSTRAINT, CEL_ECONFLICT, "a database constraint failed"},
-        {SQLITE_TOOBIG, CEL_ETOOBIG, "a message is too big"},
+        {SQLITE_TOOBIG, CEL_ETOOBIG, "a message is too big (fixed limit)"},
         {SQLITE_NOMEM, CEL_ENOMEM, "out of memory"},
         {SQLITE_IOERR_SHORT_READ, CEL_EIO,
          "its -wal file belongs to a database that was deleted while "

@@ -128,7 +128,8 @@ static int open_bus(cel__bus *bus)
         r = peers_open(&bus->peers, bus->options.file, bus->own);
         if (r < 0)
                 store_refuse(&bus->store, r, "bus %s: %s", bus->options.file,
-                             r == CEL_ETOOBIG ? "the file name is longer than 64 bytes" : strerror(errno));
+                             r == CEL_ETOOBIG ? "the file name is longer than 64 bytes (fixed limit)"
+                                              : strerror(errno));
         if (r >= 0)
                 r = join(bus);
         if (r < 0) {

@@ -194,7 +194,8 @@ int store_declare(store *s, const cel_queue *queue, bool own)
         line *l;
 
         if (is_too_long(queue->name) || is_too_long(queue->exchange) || is_too_long(key))
-                return store_refuse(s, CEL_EINVAL, "a name is longer than %d bytes", NAME_BYTES_MAX);
+                return store_refuse(s, CEL_EINVAL, "a name is longer than %d bytes (fixed limit)",
+                                    NAME_BYTES_MAX);
         if (s->stands_in && queue->exchange && !has_exchange)
                 return store_refuse(s, CEL_EACCESS, "the default exchange cannot be declared or bound to");
         int r = has_exchange ? declare_exchange(s, queue) : 0;

@@ -188,7 +188,7 @@ static int fail_errand(cel_ctx *ctx, int r)
 {
         return cel_fail(ctx, r, "%s",
                         r == CEL_ECLOSED ? "the transport is closed"
-                        : r == CEL_EFULL ? "too many declarations are pending"
+                        : r == CEL_EFULL ? "too many declarations are pending (fixed limit)"
                                          : cel_error_text(r));
 }
 
@@ -516,7 +516,8 @@ static int declare_and_publish(cel_ctx *ctx, cel__errands *errands, const cel__p
                 return r;
         r = publish_once(ctx, errands, p);
         if (r == CEL_ETIMEDOUT && cel_ctx_now(ctx).ns < deadline.ns)
-                return cel_fail(ctx, CEL_EUNKNOWN, "the broker has not confirmed the message within %d s",
+                return cel_fail(ctx, CEL_EUNKNOWN,
+                                "the broker has not confirmed the message within %d s (fixed limit)",
                                 ATTEMPT_MS / 1000);
         return r;
 }

@@ -531,9 +531,10 @@ static int publish_if_room_locked(memory_bus *b, const cel_message *message, int
                 if (r < 0)
                         return r;
                 if (b->messages_n >= MESSAGES_MAX || b->bytes + bytes > BYTES_MAX)
-                        return store_refuse(s, CEL_EFULL,
-                                            "memory://%s is full: it has %lld messages in %lld bytes",
-                                            b->name, (long long)b->messages_n, (long long)b->bytes);
+                        return store_refuse(
+                                s, CEL_EFULL,
+                                "memory://%s is full: it has %lld messages in %lld bytes (fixed limit)",
+                                b->name, (long long)b->messages_n, (long long)b->bytes);
         }
         int r = store_publish(s, message, mandatory);
         b->messages_n += (int64_t)s->targets_n;
@@ -551,11 +552,12 @@ static int memory_publish(cel_ctx *ctx, void *bus, const cel_message *message, u
                 return r;
         if (message->body_bytes > STORE_BODY_BYTES_MAX)
                 return cel_fail(ctx, CEL_ETOOBIG,
-                                "the message's body has %zu bytes, and at most %d are allowed",
+                                "the message's body has %zu bytes, and at most %d are allowed (fixed limit)",
                                 message->body_bytes, STORE_BODY_BYTES_MAX);
         if (cel__copy_plan(message, &copy) < 0)
-                return cel_fail(ctx, CEL_EINVAL,
-                                "the message's exchange, routing key or a property is longer than 255 bytes");
+                return cel_fail(
+                        ctx, CEL_EINVAL,
+                        "the message's exchange, routing key or a property is longer than AMQP's 255 bytes");
         lock_buses();
         memory_bus *b = t->bus;
         bool turn_ends = ++t->published % PUBLISHED_IN_TURN_MAX == 0;

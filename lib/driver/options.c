@@ -230,8 +230,8 @@ static int check_name_part(const char *name, const char *text, char *error, size
 {
         if (!text || (strlen(text) <= QUEUE_MANAGER_NAME_BYTES_MAX && !strchr(text, '/')))
                 return 0;
-        snprintf(error, error_bytes, "%s \"%.80s\" is longer than %d bytes, or has a \"/\"", name, text,
-                 QUEUE_MANAGER_NAME_BYTES_MAX);
+        snprintf(error, error_bytes, "%s \"%.80s\" is longer than %d bytes (fixed limit), or has a \"/\"",
+                 name, text, QUEUE_MANAGER_NAME_BYTES_MAX);
         return CEL_EINVAL;
 }
 

@@ -109,7 +109,8 @@ static int check_method(cel_ctx *ctx, const cel__http_transfer *transfer)
         size_t n = span(transfer->method, TOKEN);
 
         if (n == 0 || transfer->method[n] || n > CEL__HTTP_METHOD_BYTES_MAX)
-                return cel_fail(ctx, CEL_EINVAL, "the method is not an HTTP token of at most %d bytes",
+                return cel_fail(ctx, CEL_EINVAL,
+                                "the method is not an HTTP token of at most %d bytes (fixed limit)",
                                 CEL__HTTP_METHOD_BYTES_MAX);
         if (strcmp(transfer->method, "CONNECT") == 0)
                 return cel_fail(ctx, CEL_EINVAL, "the method CONNECT is not supported");

@@ -23,7 +23,7 @@ static const char *take_back(cel__http_transfer *transfer)
 
         if (!connection) {
                 cel__list_remove(&transfer->node);
-                return "timed out waiting for a free connection in the pool";
+                return "timed out waiting for a free connection in the pool (connections_max)";
         }
         if (connection->state == CEL__HTTP_SECURING)
                 cel__http_secure_time(connection, transfer->request->timings);

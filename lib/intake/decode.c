@@ -4,6 +4,7 @@
  * or server opens `envelope` itself, and sets `why` if that fails. */
 #include "intake/intake.h"
 #include "wire/body.h"
+#include "wire/compress.h"
 #include "wire/headers.h"
 
 #include <stdio.h>
@@ -21,9 +22,10 @@ size_t cel__arrival_bytes_max(const cel__arrival *arrival)
 
 int cel__arrival_refuse_size(cel__arrival *arrival, size_t bytes)
 {
-        snprintf(arrival->why, sizeof(arrival->why),
-                 "it needs %zu bytes of memory, and the limit for one message is %zu", bytes,
-                 cel__arrival_bytes_max(arrival));
+        snprintf(
+                arrival->why, sizeof(arrival->why),
+                "it needs %zu bytes of memory, and the limit for one message is %zu; " CEL__MESSAGE_LIMIT_TEXT,
+                bytes, cel__arrival_bytes_max(arrival));
         return CEL_EFULL;
 }
 

@@ -113,8 +113,8 @@ void cache_server_silent(cache_server *server)
 {
         char text[CACHE_TEXT_BYTES];
 
-        snprintf(text, sizeof(text), "memcached %.200s has not responded for %lld ms", server->host,
-                 (long long)server->cache->silent_ms_max);
+        snprintf(text, sizeof(text), "memcached %.200s has not responded for %lld ms (silent_ms_max)",
+                 server->host, (long long)server->cache->silent_ms_max);
         leave(server, CEL_ECONNECT, text);
         cel__list_for_each (node, &server->connections)
                 cache_connection_lose(from_node(node), CEL_ETIMEDOUT, text);

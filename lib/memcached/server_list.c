@@ -102,7 +102,7 @@ static int parse_server(cel_ctx *ctx, const char *text, size_t n, cache_server *
         text += prefix;
         n -= prefix;
         if (n > CACHE_HOST_BYTES_MAX)
-                return refuse_server(ctx, text, n, "the entry is too long");
+                return refuse_server(ctx, text, n, "the entry is too long (fixed limit)");
         if (*text != '/')
                 return parse_host(ctx, text, n, server);
         server->host = strndup(text, n);
@@ -117,8 +117,8 @@ int cache_servers_parse(cel_ctx *ctx, const char *text, cel_memcached *cache)
         for (const char *c = text; *c; c++)
                 n += *c == ',';
         if (n > CACHE_SERVERS_MAX)
-                return cel_fail(ctx, CEL_EINVAL, "memcached servers: %zu are too many, the maximum is %d", n,
-                                CACHE_SERVERS_MAX);
+                return cel_fail(ctx, CEL_EINVAL, "memcached servers: %zu are too many, the fixed limit is %d",
+                                n, CACHE_SERVERS_MAX);
         cache->servers = calloc(n, sizeof(*cache->servers));
         if (!cache->servers)
                 return CEL_ENOMEM;

@@ -291,7 +291,7 @@ static int learn_locked(cel_ctx *ctx, name *n)
 static int fail(cel_ctx *ctx, int code, const char *host)
 {
         return cel_fail(ctx, code, "host \"%s\": %s", host,
-                        code == CEL_EFULL      ? "too many DNS lookups are pending"
+                        code == CEL_EFULL      ? "too many DNS lookups are pending (fixed limit)"
                         : code == CEL_ERESOLVE ? "no thread is available for the DNS lookup"
                                                : cel_error_text(code));
 }

@@ -377,8 +377,9 @@ int cel_stream_read_exactly(cel_ctx *ctx, cel_stream *stream, void *bytes, size_
         if (n == 0)
                 return 0;
         if (n > TRANSFER_BYTES_MAX)
-                return cel_fail(ctx, CEL_EINVAL, "%s: %zu bytes are more than can be read at once",
-                                stream->name, n);
+                return cel_fail(ctx, CEL_EINVAL,
+                                "%s: %zu bytes are more than can be read at once (fixed limit)", stream->name,
+                                n);
         int r = enter(ctx, stream, CEL__READING);
         if (r < 0)
                 return r;
@@ -399,8 +400,8 @@ static int find_line_locked(cel_ctx *ctx, cel_stream *stream, size_t bytes_max)
                 size_t line = end ? (size_t)(end - head) + 1 : used;
 
                 if (line > bytes_max || (!end && line == bytes_max))
-                        return cel_fail(ctx, CEL_ETOOBIG, "%s: a line is longer than %zu bytes", stream->name,
-                                        bytes_max);
+                        return cel_fail(ctx, CEL_ETOOBIG, "%s: a line is longer than %zu bytes (bytes_max)",
+                                        stream->name, bytes_max);
                 if (end)
                         return (int)line;
                 looked = used;

@@ -62,7 +62,8 @@ int cel__endpoints_init(cel__endpoints *endpoints, const cel_notification_listen
                 return CEL_EINVAL;
         }
         if (o->endpoints_n > CEL__ENDPOINTS_MAX) {
-                snprintf(why, why_bytes, "a listener has at most %d endpoints", CEL__ENDPOINTS_MAX);
+                snprintf(why, why_bytes, "a listener has at most %d endpoints (fixed limit)",
+                         CEL__ENDPOINTS_MAX);
                 return CEL_EINVAL;
         }
         endpoints->list = calloc(n, sizeof(*endpoints->list));

@@ -63,7 +63,7 @@ static int add(cel__filter *f, const char *field, const char *name, const char *
                size_t why_bytes)
 {
         if (f->rules_n == RULES_MAX) {
-                snprintf(why, why_bytes, "a filter has at most %d expressions", RULES_MAX);
+                snprintf(why, why_bytes, "a filter has at most %d expressions (fixed limit)", RULES_MAX);
                 return CEL_EINVAL;
         }
         if (!pattern) {
@@ -98,7 +98,8 @@ static int add_members(cel__filter *f, filter_part part, const cel_member_patter
                 snprintf(field, sizeof(field), "%s \"%.64s\"", names[part], m->name);
                 if (snprintf(name, sizeof(name), "%s%s", part == IN_CONTEXT ? CEL__CONTEXT_PREFIX : "",
                              m->name) >= (int)sizeof(name)) {
-                        snprintf(why, why_bytes, "the filter's %s is longer than 200 bytes", field);
+                        snprintf(why, why_bytes, "the filter's %s is longer than 200 bytes (fixed limit)",
+                                 field);
                         return CEL_EINVAL;
                 }
                 r = add(f, field, name, m->pattern, why, why_bytes);
@@ -185,7 +186,7 @@ static int match_rule(cel__filter *f, const filter_rule *rule, const json_t *mes
         if (r < 0 && r != PCRE2_ERROR_NOMATCH)
                 cel_warn(
                         NULL, "NOTIFICATION-FILTER-GAVE-UP",
-                        "the filter's expression for %s exceeded its step limit on a value of %zu bytes: it counts as "
+                        "the filter's expression for %s exceeded its fixed step limit on a value of %zu bytes: it counts as "
                         "no match",
                         rule->name, json_string_length(value));
         *ret_matches = r >= 0;

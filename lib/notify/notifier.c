@@ -137,8 +137,9 @@ static int publish_notification(cel_ctx *ctx, const cel_notifier *notifier, cons
 static int cannot_send(cel_ctx *ctx, int r)
 {
         return cel_fail(ctx, r, "the notification cannot be sent: %s",
-                        r == CEL_EINVAL ? "it is not a JSON object, is nested too deep, or is not UTF-8"
-                                        : cel_error_text(r));
+                        r == CEL_EINVAL
+                                ? "it is not a JSON object, is nested too deep (fixed limit), or is not UTF-8"
+                                : cel_error_text(r));
 }
 
 /* The same notification to one topic, in one version: with a unique id of its own. */
@@ -444,7 +445,8 @@ static int read_topics(cel_ctx *ctx, notifier_core *core, const cel_notifier_opt
 {
         for (const char *const *t = o->topics ? o->topics : default_topics; *t; t++) {
                 if (core->topics_n == TOPICS_MAX)
-                        return cel_fail(ctx, CEL_EINVAL, "a notifier has at most %d topics", TOPICS_MAX);
+                        return cel_fail(ctx, CEL_EINVAL, "a notifier has at most %d topics (fixed limit)",
+                                        TOPICS_MAX);
                 core->topics[core->topics_n] = strdup(*t);
                 if (!core->topics[core->topics_n])
                         return cel_fail(ctx, CEL_ENOMEM, "out of memory");

@@ -130,7 +130,7 @@ static int remember_key(const reader *r, char **keys, unsigned *n)
                 if (strcmp(keys[i], scalar(r)) == 0)
                         return fail_at(r, r->event.start_mark, "\"%.60s\" appears twice", scalar(r));
         if (*n == KEYS_MAX)
-                return fail_at(r, r->event.start_mark, "there are more than %d keys", KEYS_MAX);
+                return fail_at(r, r->event.start_mark, "there are more than %d keys (fixed limit)", KEYS_MAX);
         keys[*n] = strdup(scalar(r));
         return keys[*n] ? (int)++*n : CEL_ENOMEM;
 }
@@ -165,7 +165,8 @@ static int read_pattern(reader *r, patterns *p)
         if (e < 0)
                 return e;
         if (p->n == PATTERNS_MAX)
-                return fail_at(r, r->event.start_mark, "there are more than %d patterns", PATTERNS_MAX);
+                return fail_at(r, r->event.start_mark, "there are more than %d patterns (fixed limit)",
+                               PATTERNS_MAX);
         char **longer = realloc(p->list, (p->n + 1) * sizeof(*longer));
         if (!longer)
                 return CEL_ENOMEM;
@@ -204,7 +205,8 @@ static int read_driver(reader *r, const char *key, yaml_mark_t mark, void *arg)
                 return fail_at(r, mark, "unknown driver \"%.60s\"; the drivers are %s", key,
                                CEL__DRIVER_NAMES);
         if (r->routing->routes_n == ROUTES_MAX)
-                return fail_at(r, mark, "there are more than %d drivers in all groups", ROUTES_MAX);
+                return fail_at(r, mark, "there are more than %d drivers in all groups (fixed limit)",
+                               ROUTES_MAX);
         route *to = &r->routing->routes[r->routing->routes_n++];
         to->driver = driver;
         return read_mapping(

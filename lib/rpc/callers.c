@@ -559,7 +559,8 @@ int callers_expect(cel_ctx *ctx, callers *c, const char *const *allowed_modules,
         }
         pthread_mutex_unlock(&c->mutex);
         if (r == CEL_EFULL)
-                return cel_fail(ctx, r, "too many calls: %d are already waiting for replies", CALLS_MAX);
+                return cel_fail(ctx, r, "too many calls: %d are already waiting for replies (fixed limit)",
+                                CALLS_MAX);
         return r < 0 ? fail_callers(ctx, r) : 0;
 }
 

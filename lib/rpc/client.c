@@ -86,7 +86,8 @@ static int check_name(cel_ctx *ctx, const char *what, const char *name)
 {
         if (!name || (*name && strlen(name) <= NAME_BYTES_MAX))
                 return 0;
-        return cel_fail(ctx, CEL_EINVAL, "the %s is empty or longer than %d bytes", what, NAME_BYTES_MAX);
+        return cel_fail(ctx, CEL_EINVAL, "the %s is empty or longer than %d bytes (fixed limit)", what,
+                        NAME_BYTES_MAX);
 }
 
 /* Do the choices make sense? */
@@ -155,7 +156,7 @@ static int address_request(cel_ctx *ctx, outgoing *s)
         }
         if (strlen(s->exchange) <= NAME_BYTES_MAX && strlen(s->routing_key) <= NAME_BYTES_MAX)
                 return 0;
-        return cel_fail(ctx, CEL_EINVAL, "topic and server together are longer than %d bytes",
+        return cel_fail(ctx, CEL_EINVAL, "topic and server together are longer than %d bytes (fixed limit)",
                         NAME_BYTES_MAX);
 }
 
@@ -182,7 +183,7 @@ static int encode_as(cel_ctx *ctx, const callers *c, outgoing *s, const json_t *
         if (r == CEL_EINVAL)
                 return cel_fail(
                         ctx, r,
-                        "arguments or context cannot be sent: not an object, nested too deep, or not UTF-8");
+                        "arguments or context cannot be sent: not an object, nested too deep (fixed limit), or not UTF-8");
         return r < 0 ? cel_fail(ctx, r, "the request cannot be sent: %s", cel_error_text(r)) : 0;
 }
 

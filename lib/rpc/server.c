@@ -405,7 +405,8 @@ static int check_server_options(cel_ctx *ctx, cel_transport *transport, const ce
                         ctx, CEL_EINVAL,
                         "the exchange, topic or server is too long: AMQP limits exchange and queue names to 255 bytes");
         if (options->endpoints_n > ENDPOINTS_MAX || options->concurrency > CONCURRENCY_MAX)
-                return cel_fail(ctx, CEL_EINVAL, "a server has at most %d endpoints, and a concurrency of %d",
+                return cel_fail(ctx, CEL_EINVAL,
+                                "a server has at most %d endpoints, and a concurrency of %d (fixed limits)",
                                 ENDPOINTS_MAX, CONCURRENCY_MAX);
         return 0;
 }

@@ -209,7 +209,7 @@ static const char *complaint(const cel_select_case cases[], unsigned n)
         bool any = false;
 
         if (n > CEL_SELECT_MAX)
-                return "there are too many cases";
+                return "there are too many cases (fixed limit)";
         for (unsigned i = 0; i < n; i++) {
                 if (!cases[i].channel)
                         continue;

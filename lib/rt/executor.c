@@ -570,7 +570,7 @@ int cel_executor_open(cel_ctx *ctx, const cel_executor_options *options, cel_exe
         if (concurrency > concurrency_max || options->waiting_max > WAITING_MAX)
                 return cel_fail(
                         ctx, CEL_EINVAL,
-                        "an executor of this kind runs at most %u jobs concurrently, and queues at most %d",
+                        "an executor of this kind runs at most %u jobs concurrently, and queues at most %d (fixed limits)",
                         concurrency_max, WAITING_MAX);
         cel_executor *executor = executor_new(ctx, options, concurrency);
         if (!executor)

@@ -230,8 +230,10 @@ int cel_offload(cel_ctx *ctx, cel_pool *pool, int (*fn)(void *arg), void *arg, v
         job_free(j);
         if (r == CEL_ESYSTEM)
                 return cel_fail(ctx, r, "pool %s: no thread can be started", pool->name);
-        return cel_fail(ctx, r, "pool %s: %u jobs are already queued, and all %u threads are busy",
-                        pool->name, pool->queue_max, pool->threads_max);
+        return cel_fail(
+                ctx, r,
+                "pool %s: %u jobs are already queued (queue_max), and all %u threads are busy (threads_max)",
+                pool->name, pool->queue_max, pool->threads_max);
 }
 
 cel_pool *cel_pool_free(cel_pool *pool)

@@ -266,7 +266,9 @@ static int to_utf8(const char *charset, const void *bytes, size_t n, cel__buf *p
         iconv_close(converter);
         if (r < 0) {
                 snprintf(why, why_bytes, r == CEL_EDECODE ? "the body is not in its character set %s" : "%s",
-                         r == CEL_EDECODE ? charset : cel_error_text(r));
+                         r == CEL_EDECODE   ? charset
+                         : r == CEL_ETOOBIG ? "the body is too large in UTF-8; " CEL__MESSAGE_LIMIT_TEXT
+                                            : cel_error_text(r));
                 cel__buf_fini(&converted);
                 return r;
         }

@@ -374,9 +374,10 @@ static int report(outcome o, const char *name, size_t bytes_max, char *why, size
                              name);
                 return CEL_EDECODE;
         case GREEDY:
-                cel__explain(why, why_bytes,
-                             "the body cannot be decompressed: its %s needs more than %d MiB of memory", name,
-                             MEMORY_MIB_MAX);
+                cel__explain(
+                        why, why_bytes,
+                        "the body cannot be decompressed: its %s needs more than %d MiB of memory (fixed limit)",
+                        name, MEMORY_MIB_MAX);
                 return CEL_EDECODE;
         case NO_MEMORY:
                 cel__explain(why, why_bytes, "out of memory");
@@ -390,7 +391,9 @@ static int report(outcome o, const char *name, size_t bytes_max, char *why, size
                              "the body cannot be decompressed: its %s data is followed by other bytes", name);
                 return CEL_EDECODE;
         case TOO_BIG:
-                cel__explain(why, why_bytes, "the body decompresses to more than %zu bytes", bytes_max);
+                cel__explain(why, why_bytes,
+                             "the body decompresses to more than %zu bytes; " CEL__MESSAGE_LIMIT_TEXT,
+                             bytes_max);
                 return CEL_ETOOBIG;
         }
         return CEL_EDECODE; /* not reached: gcc does not know that */

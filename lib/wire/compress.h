@@ -17,6 +17,10 @@
 
 #include <celadon/message.h>
 
+/* Ends each error about a received message that is too large. */
+#define CEL__MESSAGE_LIMIT_TEXT \
+        "a message may use three eighths of the memory limit (mem_max in the bridge), and its body has a fixed limit of 128 MiB"
+
 typedef struct cel__compression cel__compression;
 
 /* The compression of this name; static. NULL: there is none. */

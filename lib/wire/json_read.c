@@ -14,7 +14,8 @@ static int explain_failure(const cel__json_reader *reader, const char *what, cha
         if (reader->error == CEL_ENOMEM)
                 return CEL_ENOMEM;
         if (reader->error == CEL_ETOOBIG)
-                cel__explain(why, why_bytes, "%s is nested deeper than %d levels", what, CEL__JSON_DEPTH_MAX);
+                cel__explain(why, why_bytes, "%s is nested deeper than %d levels (fixed limit)", what,
+                             CEL__JSON_DEPTH_MAX);
         else
                 cel__explain(why, why_bytes, "%s is not JSON: %s", what, reader->why);
         return CEL_EDECODE;

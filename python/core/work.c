@@ -72,7 +72,8 @@ PyObject *work_start(int (*run)(cel_ctx *, work *), void *arg, void (*free_arg)(
         int r = process_submit(&(cel_job){.run = run_work, .arg = w});
         if (r < 0) { /* what waits for it learns that at once */
                 w->status = r;
-                w->text = strdup(r == CEL_EAGAIN ? "too many calls are in flight" : cel_error_text(r));
+                w->text = strdup(r == CEL_EAGAIN ? "too many calls are in flight (fixed limit)"
+                                                 : cel_error_text(r));
                 finish(w);
         }
         return capsule;
