@@ -32,7 +32,8 @@ typedef struct settings {
 } settings;
 
 struct cel_rpc_client {
-        callers *callers; /* a reference */
+        _Atomic unsigned refs; /* the owner's, and one for each call or cast in flight */
+        callers *callers;      /* a reference */
         settings own;
         json_t *context;  /* owned; never changes; what `own` points to; NULL: none */
         char *strings[6]; /* owned; what `own` points to */
@@ -311,13 +312,14 @@ static int make_call(cel_ctx *ctx, callers *c, outgoing *s)
 }
 
 /* A call or a cast. */
-static int send_request(cel_ctx *ctx, const cel_rpc_client *client, const cel_rpc_options *options,
-                        outgoing *s)
+static int send_request(cel_ctx *ctx, cel_rpc_client *client, const cel_rpc_options *options, outgoing *s)
 {
-        callers *c = callers_ref(client->callers); /* the client may be freed while this waits */
+        callers *c = client->callers;
         const settings to = merge_settings(&client->own, options);
         int r = check_settings(ctx, &to);
 
+        atomic_fetch_add(&client->refs,
+                         1); /* the owner may free the client during a wait, and `to` borrows its strings */
         s->settings = &to;
         s->context = to.context ? cel_json_ref(to.context) : cel__request_no_context();
         cel__buf_init(&s->body, CALLERS_BODY_BYTES_MAX);
@@ -340,7 +342,7 @@ static int send_request(cel_ctx *ctx, const cel_rpc_client *client, const cel_rp
         cel__buf_fini(&s->body);
         json_decref(s->context);
         json_decref(s->args);
-        callers_unref(c);
+        cel_rpc_client_free(client);
         return r;
 }
 
@@ -417,7 +419,7 @@ cel_rpc_options cel_rpc_client_get_options(const cel_rpc_client *client)
 
 cel_rpc_client *cel_rpc_client_free(cel_rpc_client *client)
 {
-        if (!client)
+        if (!client || atomic_fetch_sub(&client->refs, 1) > 1)
                 return NULL;
         callers_unref(client->callers);
         json_decref(client->context);
@@ -468,6 +470,7 @@ int cel_rpc_client_new(cel_ctx *ctx, cel_transport *transport, const cel_target 
         cel_rpc_client *client = calloc(1, sizeof(*client));
         if (!client)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        client->refs = 1;
         client->own = s;
         r = copy_settings(client);
         if (r >= 0)

@@ -907,6 +907,20 @@ TEST_BOTH(a_transport_that_is_freed_ends_the_calls_that_wait)
         world_fini(&w);
 }
 
+TEST_BOTH(a_call_outlives_its_client)
+{
+        world w;
+
+        world_init(&w);
+        fixture_actor *caller = fixture_act(&w.f, kind, "caller", call, &w);
+        CHECK_WAITS(caller);
+        w.client = cel_rpc_client_free(w.client);
+        fixture_advance_ms(&w.f, 60000);
+        CHECK_DONE(caller, CEL_ETIMEDOUT);
+        CHECK(strstr(fixture_actor_text(caller), "no reply from method \"m\" of topic \"t\" in time"));
+        world_fini(&w);
+}
+
 TEST_BOTH(a_reply_queue_is_deleted_unless_a_reply_may_still_arrive)
 {
         enum { REPLIED, UNROUTABLE, CANCELLED, TIMED_OUT };
