@@ -66,6 +66,11 @@ static int retry_event(cel_ctx *ctx, const cel_notification *event, void *arg)
                 CEL_WITHIN_MS(ctx, ms);
                 if (cel_await(ctx, w->closing, NULL) != CEL_ETIMEDOUT || cel_future_done(w->closing))
                         return CEL_REQUEUE;
+                if (cel_notification_is_stale(event)) { /* the event may never return to this worker */
+                        cel_warn(ctx, "WORKER-RETRY",
+                                 "event %s is left to the broker, because its channel was closed", id);
+                        return CEL_REQUEUE;
+                }
         }
 }
 

@@ -297,6 +297,47 @@ TEST(the_backoff_doubles_from_1_to_30_seconds_while_the_event_stays_unacknowledg
         site_free(s);
 }
 
+TEST(the_retries_end_if_the_event_has_not_returned_after_a_lost_channel)
+{
+        site *s = site_new_scripted();
+
+        s->options.concurrency = 1;
+        s->result = CEL_EIO;
+        start(s);
+        bus_deliver(s->scripted, 0, EVENT, NULL);
+        s->scripted->incarnation++;
+        advance_seconds(s, 60);
+        CHECK_INT(s->attempts, 1);
+        CHECK_INT(count_in_log(s, "is left to the broker"), 1);
+
+        s->result = CEL_HANDLED; /* the handler is free, and a late redelivery is not a duplicate */
+        s->scripted->redelivers = true;
+        bus_deliver(s->scripted, 0, EVENT, NULL);
+        CHECK_INT(s->attempts, 2);
+        CHECK_STR(s->scripted->settled, "/a");
+        stop(s);
+        site_free(s);
+}
+
+TEST(an_event_that_returns_during_its_backoff_keeps_its_handler)
+{
+        site *s = site_new_scripted();
+
+        s->result = CEL_EIO;
+        start(s);
+        bus_deliver(s->scripted, 0, EVENT, NULL);
+        s->scripted->incarnation++;
+        s->scripted->redelivers = true;
+        bus_deliver(s->scripted, 0, EVENT, NULL);
+        CHECK_INT(s->attempts, 1);
+        s->result = CEL_HANDLED;
+        advance_seconds(s, 1);
+        CHECK_INT(s->attempts, 2);
+        CHECK_STR(s->scripted->settled, "/a");
+        stop(s);
+        site_free(s);
+}
+
 TEST(a_hanging_handler_is_retried_after_its_deadline_whatever_it_returns)
 {
         static const struct {

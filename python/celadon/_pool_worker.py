@@ -143,6 +143,8 @@ class Worker(_loops.Receiver):
             LOG.warning('WORKER-RETRY event %s is %s: %r', name, 'requeued' if self._closing else f'retried in {backoff_s} s', error,
                         exc_info=error if backoff_s == BACKOFF_S_MIN else None)
             await self._back_off(backoff_s)
+            if _core.is_stale(arrival):  # the event may never return to this worker
+                return LOG.warning('WORKER-RETRY event %s is left to the broker, because its channel was closed', name)
             backoff_s = min(2 * backoff_s, BACKOFF_S_MAX)
         await self._ended.wait()  # an event that is requeued earlier would return to this worker
 

@@ -142,7 +142,8 @@ typedef struct arrival {
         cel_future *parked;   /* a reference; complete once it needs no place; NULL: it always does */
         char *result, *failure;
         bool redelivered;
-        const char *queue; /* of a notification; stored behind `text` */
+        _Atomic bool is_stale; /* as cel_notification_is_stale(); updated only for a watched notification */
+        const char *queue;     /* of a notification; stored behind `text` */
         size_t n;
         char text[];
 } arrival;
@@ -171,9 +172,10 @@ struct place {
 
 /* Hand `text` to Python for the server `number`, by its inbox if it has one, and wait for the answer. Returns the task's result;
  * CEL_ECANCELED: Python has none. `raw` is the message of a notification, or NULL. `p` is NULL if it cannot be parked.
+ * Python can ask whether the notification `watched` is stale; NULL: Python does not ask.
  * Owns:   *ret_result and *ret_failure are yours, or NULL. */
 int arrivals_ask(cel_ctx *ctx, long number, inbox *in, const char *text, size_t n, const cel_message *raw,
-                 place *p, char **ret_result, char **ret_failure);
+                 const cel_notification *watched, place *p, char **ret_result, char **ret_failure);
 
 /* Tell Python something of that server, behind all that came before: "busy" if its inbox needs one more thread, "" if nothing more
  * comes. Errors: CEL_ENOMEM. */
@@ -193,6 +195,7 @@ void arrivals_install(void);
 
 PyObject *arrivals_take(PyObject *module, PyObject *args);
 PyObject *arrivals_is_redelivered(PyObject *module, PyObject *capsule);
+PyObject *arrivals_is_stale(PyObject *module, PyObject *capsule);
 PyObject *arrivals_queue_of(PyObject *module, PyObject *capsule);
 PyObject *arrivals_park(PyObject *module, PyObject *capsule);
 PyObject *arrivals_fileno(PyObject *module, PyObject *unused);

@@ -58,6 +58,7 @@ static PyMethodDef functions[] = {
         {"park", arrivals_park, METH_O, "Have the server begin another request instead of this one."},
         {"is_redelivered", arrivals_is_redelivered, METH_O,
          "Has the broker delivered this notification before?"},
+        {"is_stale", arrivals_is_stale, METH_O, "Was the channel of a worker's event closed?"},
         {"queue_of", arrivals_queue_of, METH_O, "The name of the queue that has delivered a notification."},
         {"answer", arrivals_answer, METH_VARARGS, "Answer a request or a notification."},
         {"has_text_keys", module_has_text_keys, METH_O, "Have all dicts in a value only text for keys?"},

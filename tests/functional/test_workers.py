@@ -384,6 +384,21 @@ def test_40_consumer_timeouts_and_a_stop_lose_nothing(start_sites, restartable_b
 
 
 @pytest.mark.long
+@pytest.mark.brokers
+def test_failing_events_that_do_not_return_after_a_lost_connection_free_their_handlers(site):
+    site.start()
+    site.bus.set_policy(POOL, f'^{POOL}$', {'delivery-limit': 1, 'dead-letter-exchange': '', 'dead-letter-routing-key': DEAD})
+    site.publish(CONCURRENCY, rejected_with=503)
+    site.wait_for_backoffs(1)
+    site.bus.close_connections()
+    poll(lambda: site.count_lines('the connection is up again') and site.bus.queue(POOL).unacked == CONCURRENCY, 'the redeliveries')
+    site.bus.close_connections()
+    assert site.take_dead_letters(CONCURRENCY) == sorted(site.rejections)
+    site.publish(2 * CONCURRENCY)
+    site.balance()
+
+
+@pytest.mark.long
 def test_the_workers_continue_while_each_node_of_a_cluster_restarts():
     """So the workers lose their connections, and both queues lose their leaders. A lost connection may duplicate a dead letter."""
     with Cluster(frugal=True) as cluster, Site(cluster.vhost(), 'C') as c, Site(cluster.vhost(), 'Python') as python:
