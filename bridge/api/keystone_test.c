@@ -170,3 +170,21 @@ TEST(an_answer_without_its_header_has_no_token)
                   CEL_EAUTH);
         CHECK_STR(why, "Keystone's response has no valid X-Subject-Token");
 }
+
+TEST(a_token_may_have_8_kib)
+{
+        const char *body = ANSWER(ISSUED, "2026-11-24T21:00:00Z", CATALOG);
+
+        for (int bytes = 8192; bytes <= 8193; bytes++) {
+                char value[8200], why[256] = "";
+                bridge_token *token = NULL;
+
+                snprintf(value, sizeof(value), "%0*d", bytes, 0);
+                CHECK_INT(bridge_keystone_read(&by_password, 201, value, body, strlen(body), asked, 0, why,
+                                               &token),
+                          bytes == 8192 ? 0 : CEL_EAUTH);
+                CHECK_STR(why,
+                          bytes == 8192 ? "" : "Keystone's token is larger than the fixed limit of 8 KiB");
+                bridge_token_unref(token);
+        }
+}

@@ -2,6 +2,7 @@
 #include "bridge/api/oauth2.h"
 #include "test.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -94,6 +95,24 @@ TEST(a_bearer_token_is_one_whatever_its_issuer_calls_it)
 
         for (size_t i = 0; i < sizeof(bodies) / sizeof(bodies[0]); i++)
                 bridge_token_unref(check_good(201, bodies[i], "Bearer t"));
+}
+
+TEST(a_token_may_have_8_kib)
+{
+        for (int bytes = 8192; bytes <= 8193; bytes++) {
+                char body[8300], why[256] = "";
+                bridge_token *token = NULL;
+                int n = snprintf(body, sizeof(body), "{\"access_token\": \"%0*d\"}", bytes, 0);
+
+                CHECK_INT(bridge_oauth2_read(200, body, (size_t)n, asked, why, &token),
+                          bytes == 8192 ? 0 : CEL_EAUTH);
+                CHECK_STR(
+                        why,
+                        bytes == 8192
+                                ? ""
+                                : "the token endpoint's response has a token that is larger than the fixed limit of 8 KiB");
+                bridge_token_unref(token);
+        }
 }
 
 TEST(what_is_no_token_is_refused_with_a_reason_that_quotes_none)

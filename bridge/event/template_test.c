@@ -209,7 +209,7 @@ TEST(a_text_that_would_be_too_long_is_refused)
         memset(text, 'x', BRIDGE_TEMPLATE_BYTES_MAX);
         check_render(&w, BRIDGE_TEMPLATE_TEXT, text, text);
         strcpy(text + BRIDGE_TEMPLATE_BYTES_MAX, "{key}");
-        check_render(&w, BRIDGE_TEMPLATE_TEXT, text, "!{key} has a value that is too long");
+        check_render(&w, BRIDGE_TEMPLATE_TEXT, text, "!{key} has a value that is too long (fixed limit)");
         world_fini(&w);
 }
 
@@ -267,14 +267,14 @@ TEST(what_is_no_template_is_refused_where_it_is_wrong)
                 {"{route|required|or:key}", BRIDGE_TEMPLATE_TEXT, 16,
                  "the filter \"or\" must come before all other filters"},
                 {"{key|or:key|or:key|or:key|or:key}", BRIDGE_TEMPLATE_TEXT, 26,
-                 "a placeholder has more than 4 fields"},
+                 "a placeholder has more than 4 fields (fixed limit)"},
                 {"{route|default}", BRIDGE_TEMPLATE_TEXT, 14,
                  "the filter \"default\" needs a quoted string, as in |default:\"none\""},
                 {"{route|default:\"x}", BRIDGE_TEMPLATE_TEXT, 15, "a quoted string has no closing quote"},
                 {"{route|lower x}", BRIDGE_TEMPLATE_TEXT, 0,
                  "a { has no matching }; add the }, or use {{ for a literal brace"},
                 {"{route|lower|lower|lower|lower|lower|lower|lower|lower|lower}", BRIDGE_TEMPLATE_TEXT, 55,
-                 "a placeholder has more than 8 filters"},
+                 "a placeholder has more than 8 filters (fixed limit)"},
                 {"http://h/{route|url}", BRIDGE_TEMPLATE_URL, 16,
                  "values in a URL are always percent-encoded; remove |url"},
                 {"http://h/../{route}", BRIDGE_TEMPLATE_URL, 0,

@@ -85,7 +85,7 @@ TEST(what_is_wrong_with_a_message_is_told)
                 {"{\"routing_key\": \"k\", \"body\": \"\", \"priority\": 256}",
                  "\"priority\" is not a number from 0 to 255"},
                 {"{\"routing_key\": \"k\", \"body\": \"\", \"headers\": {\"\": 1}}",
-                 "\"\" is not a valid header: a name has 1 to 255 bytes, and lists nest at most 16 levels deep"},
+                 "\"\" is not a valid header: a name has 1 to 255 bytes, and lists nest at most 16 levels deep (fixed limit)"},
                 {"{\"routing_key\": \"k\", \"body\": \"\", \"timestamp\": \"x\"}",
                  "\"timestamp\" is not a number of seconds since 1970"},
         };

@@ -73,7 +73,7 @@ TEST(what_is_no_pointer_is_refused_with_a_reason)
                 {"foo", "must begin with /, as in /payload/instance_id"},
                 {"/a~", "has a ~ that is not followed by 0 or 1; use ~0 for ~ and ~1 for /"},
                 {"/a~2/b", "has a ~ that is not followed by 0 or 1; use ~0 for ~ and ~1 for /"},
-                {"/////////////////////////////////", "has more than 32 segments"},
+                {"/////////////////////////////////", "has more than 32 segments (fixed limit)"},
         };
 
         for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {

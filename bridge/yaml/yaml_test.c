@@ -267,7 +267,7 @@ TEST(aliases_make_no_large_tree_of_a_short_file)
                       "d: &d [*c, *c, *c, *c, *c, *c, *c, *c, *c, *c]\n"
                       "e: &e [*d, *d, *d, *d, *d, *d, *d, *d, *d, *d]\n"
                       "f: [*e, *e, *e, *e, *e, *e, *e, *e, *e, *e]\n",
-                      "f:6:29: the file exceeds the limit of 1000000 values\n");
+                      "f:6:29: the file exceeds the fixed limit of 1000000 values\n");
         check_refused("a: &a [[[[[[[[x]]]]]]]]\nb: [[[[[[[[*a]]]]]]]]\n",
                       "f:2:12: values are nested more than 16 levels deep (fixed limit)\n");
 }
@@ -289,7 +289,7 @@ TEST(depth_width_and_size_have_their_maxima)
 
         for (int i = 0; i < 1025; i++)
                 n += (size_t)snprintf(text + n, sizeof(text) - n, "k%d: x\n", i);
-        check_refused(text, "f:1025:1: this mapping has more than 1024 keys\n");
+        check_refused(text, "f:1025:1: this mapping has more than 1024 keys (fixed limit)\n");
 
         n = 0;
         for (int i = 0; i < 10000; i++)

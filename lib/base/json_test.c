@@ -189,7 +189,8 @@ TEST(words_of_python_and_numbers_that_are_too_big_become_strings)
         check_only_with(CEL__JSON_PYTHON, "[-9223372036854775809,1]", "[\"-9223372036854775809\",1]");
         check_only_with(CEL__JSON_PYTHON, "[1E309, -1.5e+999]", "[\"1E309\", \"-1.5e+999\"]");
         check_only_with(CEL__JSON_LONG_INTEGERS, "99999999999999999999", "\"99999999999999999999\"");
-        check_refused("1E309", CEL__JSON_LONG_INTEGERS, "this number is too large, in line 1 at character 1");
+        check_refused("1E309", CEL__JSON_LONG_INTEGERS,
+                      "this number is too large (fixed limit), in line 1 at character 1");
 }
 
 TEST(half_surrogate_pairs_become_replacement_characters)

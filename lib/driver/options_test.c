@@ -176,7 +176,7 @@ TEST(values_of_another_kind_or_out_of_their_limits_are_refused)
         bad("rabbit_login_method=RABBIT-CR-DEMO",
             "rabbit_login_method \"RABBIT-CR-DEMO\" is not one of AMQPLAIN, PLAIN, EXTERNAL");
         bad("kombu_compression=brotli", "kombu_compression \"brotli\" is not one of gzip, bzip2, lzma, zstd");
-        bad("hostname=a%2Fb", "hostname \"a/b\" is longer than 64 bytes, or has a \"/\"");
+        bad("hostname=a%2Fb", "hostname \"a/b\" is longer than 64 bytes (fixed limit), or has a \"/\"");
 }
 
 TEST(less_tls_than_there_is_cannot_be_asked_for)

@@ -352,7 +352,8 @@ TEST(a_server_that_hangs_costs_one_timeout)
         fixture_advance_ms(&w.f, SILENT_MS - 1);
         CHECK_PENDING(g[0].task);
         fixture_advance_ms(&w.f, 1);
-        snprintf(expected, sizeof(expected), "memcached %s has not responded for %d ms", w.path, SILENT_MS);
+        snprintf(expected, sizeof(expected), "memcached %s has not responded for %d ms (silent_ms_max)",
+                 w.path, SILENT_MS);
         for (int i = 0; i < 5; i++) {
                 CHECK_RESULT(g[i].task, CEL_ETIMEDOUT);
                 CHECK_STR(g[i].text, expected);

@@ -135,7 +135,7 @@ TEST(expressions_are_bounded_in_number_and_depth)
                 many[i] = (cel_member_pattern){"a", "a"};
         CHECK_INT(cel__filter_new(&(cel_notification_filter){.payload = many}, &filter, why, sizeof(why)),
                   CEL_EINVAL);
-        CHECK_STR(why, "a filter has at most 64 expressions");
+        CHECK_STR(why, "a filter has at most 64 expressions (fixed limit)");
         memset(deep, '(', 150);
         memset(deep + 150, ')', 150);
         deep[300] = '\0';

@@ -109,7 +109,7 @@ TEST(routes_are_bounded)
         for (int i = 0; i < 257; i++)
                 snprintf(text + strlen(text), sizeof(text) - strlen(text), "g%d: {log: {}}\n", i);
         CHECK_INT(cel__routing_parse(text, strlen(text), "f", &routing, why, sizeof(why)), CEL_EINVAL);
-        CHECK_STR(why, "f:257:1: there are more than 256 keys");
+        CHECK_STR(why, "f:257:1: there are more than 256 keys (fixed limit)");
 }
 
 TEST(a_file_is_read_and_must_be_one)

@@ -145,7 +145,8 @@ TEST(a_call_that_cannot_be_read_is_rejected_and_its_caller_told_why)
         memset(deep + 99, ']', 99);
         snprintf(body, sizeof(body), "{\"method\": \"add\", \"args\": {\"a\": %s}" CALL "}", deep);
         CHECK_INT(w.bus.settled[bus_deliver(&w.bus, 0, body, NULL)], 'r');
-        world_check_failure(&w, "ValueError", "builtins", "the body is nested deeper than 100 levels");
+        world_check_failure(&w, "ValueError", "builtins",
+                            "the body is nested deeper than 100 levels (fixed limit)");
         CHECK_INT(w.bus.settled[bus_deliver(&w.bus, 0, "{\"method\": 5" CALL "}", NULL)], 'r');
         world_check_failure(&w, "TypeError", "builtins", "not a request: its method is not a string");
         CHECK_INT(w.bus.settled[bus_deliver(&w.bus, 0, "{\"method\": \"add\", \"args\": 5" CALL "}", NULL)],

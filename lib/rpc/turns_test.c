@@ -299,8 +299,10 @@ TEST(a_call_that_needs_too_much_memory_is_rejected_and_its_caller_told)
         w.options.memory = limit;
         world_start(&w);
         CHECK_INT(w.bus.settled[world_ask(&w, "add", CALL)], 'r');
-        world_check_failure(&w, "ValueError", "builtins",
-                            "it needs 18228 bytes of memory, and the limit for one message is 16756");
+        world_check_failure(
+                &w, "ValueError", "builtins",
+                "it needs 18228 bytes of memory, and the limit for one message is 16756; a message may use three eighths "
+                "of the memory limit (mem_max in the bridge), and its body has a fixed limit of 128 MiB");
         CHECK_INT(cel_rpc_server_get_stats(w.server).handled, 0);
         world_fini(&w);
         CHECK_INT(cel_memory_limit_bytes(limit), 0);

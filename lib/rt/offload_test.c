@@ -154,8 +154,9 @@ TEST_BOTH(a_job_too_many_is_refused_never_runs_and_its_argument_is_freed)
         CHECK_INT(cel_pool_get_stats(pool).queued, 1);
         fixture_actor *three = fixture_act(&f, kind, "three", offload, &refused);
         CHECK_DONE(three, CEL_EFULL);
-        CHECK_STR(fixture_actor_text(three),
-                  "pool pool: 1 jobs are already queued, and all 1 threads are busy");
+        CHECK_STR(
+                fixture_actor_text(three),
+                "pool pool: 1 jobs are already queued (queue_max), and all 1 threads are busy (threads_max)");
         job_let_end(&running);
         job_let_end(&waits);
         fixture_actor_wait(&f, one);

@@ -377,7 +377,8 @@ TEST_BOTH(a_select_refuses_no_case_too_many_and_one_that_does_nothing)
         c.n = CEL_SELECT_MAX + 1;
         fixture_actor *many = fixture_act(&f, kind, "many", choose, &c);
         CHECK_DONE(many, CEL_EINVAL);
-        CHECK_STR(fixture_actor_text(many), "cel_select() takes 1 to 32 cases, and there are too many cases");
+        CHECK_STR(fixture_actor_text(many),
+                  "cel_select() takes 1 to 32 cases, and there are too many cases (fixed limit)");
         c.n = 2;
         c.cases[1].ret_item = NULL;
         CHECK_DONE(fixture_act(&f, kind, "neither", choose, &c), CEL_EINVAL);

@@ -106,7 +106,7 @@ TEST(the_result_may_fill_the_buffer_and_no_more)
                 f = fixture_new(TEXT_BYTES - 1);
                 CHECK_INT(decompress(&f, samples[i].compression, samples[i].bytes, samples[i].n),
                           CEL_ETOOBIG);
-                CHECK_STR(f.why, "the body decompresses to more than 7 bytes");
+                CHECK_STR(f.why, "the body decompresses to more than 7 bytes; " CEL__MESSAGE_LIMIT_TEXT);
                 CHECK_INT(cel__buf_used(&f.out), 0);
                 cel__buf_fini(&f.out);
         }
@@ -241,14 +241,20 @@ TEST(a_claimed_size_takes_no_memory)
         fixture f = fixture_new(BYTES_MAX);
 
         CHECK_INT(decompress(&f, "zstd", tebibyte, sizeof(tebibyte)), CEL_EDECODE);
-        CHECK_STR(f.why, "the body cannot be decompressed: its zstd needs more than 128 MiB of memory");
+        CHECK_STR(
+                f.why,
+                "the body cannot be decompressed: its zstd needs more than 128 MiB of memory (fixed limit)");
         CHECK_INT(decompress(&f, "zstd", window, sizeof(window)), CEL_EDECODE);
-        CHECK_STR(f.why, "the body cannot be decompressed: its zstd needs more than 128 MiB of memory");
+        CHECK_STR(
+                f.why,
+                "the body cannot be decompressed: its zstd needs more than 128 MiB of memory (fixed limit)");
         memcpy(dictionary, lzma_alone, sizeof(lzma_alone));
         dictionary[3] = 0x00; /* 8 MiB … */
         dictionary[4] = 0x40; /* … becomes 1 GiB */
         CHECK_INT(decompress(&f, "lzma", dictionary, sizeof(dictionary)), CEL_EDECODE);
-        CHECK_STR(f.why, "the body cannot be decompressed: its lzma needs more than 128 MiB of memory");
+        CHECK_STR(
+                f.why,
+                "the body cannot be decompressed: its lzma needs more than 128 MiB of memory (fixed limit)");
         CHECK(f.out.capacity < BYTES_MAX);
         cel__buf_fini(&f.out);
 }

@@ -300,7 +300,7 @@ TEST(nesting_is_allowed_up_to_the_limit_and_brackets_in_strings_do_not_count)
         CHECK_INT(open_text(body, &envelope), 0);
         cel__envelope_fini(&envelope);
         nest(body, CEL__JSON_DEPTH_MAX + 1);
-        refuse(body, CEL_EDECODE, "the body is nested deeper than 100 levels");
+        refuse(body, CEL_EDECODE, "the body is nested deeper than 100 levels (fixed limit)");
 }
 
 static json_t *open_member(const char *body, const char *name, cel__envelope *envelope)

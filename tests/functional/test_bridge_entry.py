@@ -66,6 +66,7 @@ def test_what_cannot_become_a_message_is_told(bus, ask):
                  f'/shop/{"a" * 250}'):
         assert client.code(path) == (400, 'unprocessable'), path
     assert client.code('/orders', Idempotency_Key='k' * 256) == (400, 'unprocessable')
+    assert '255 bytes (fixed limit)' in client.send('/orders', Idempotency_Key='k' * 256)[1]['detail']
     assert client.code('/orders', Content_Type='k' * 256) == (400, 'unprocessable')
     for name in ('Idempotency_Key', 'Content_Type', 'Content_Encoding', 'X_Tenant'):
         assert client.code('/shop/eu', **{name: b'\xff'}) == (400, 'unprocessable')

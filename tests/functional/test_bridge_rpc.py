@@ -59,7 +59,7 @@ def test_calls_become_requests_and_answers_results_or_failures(bus, api, start_b
     assert caller.call('conflict').error[0] == 'Conflict'
     assert caller.call('mapped') == Outcome(error=('Invalid', 'HTTP 422: no ö'))
     for method in 'broken', 'deep':
-        assert caller.call(method) == Outcome(error=('RemoteError', "the API's response is not JSON, or is nested too deeply"))
+        assert caller.call(method) == Outcome(error=('RemoteError', "the API's response is not JSON, or is nested too deeply (fixed limit)"))
     assert caller.call('error').error[0] == 'RemoteError'
     assert caller.call('_private').error[0] == 'NoSuchMethod'
     assert caller.call('oslo_rpc_server_ping') == Outcome('pong')

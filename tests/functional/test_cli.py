@@ -141,7 +141,7 @@ def test_json_is_read_as_people_paste_it(typed, meant):
     ('["a"', 'the closing "]" is missing, in line 1 at character 5'),
     ('{"a" = 1}', 'expected ":" after a name, in line 1 at character 6'),
     ('1, 2', 'unexpected data after the JSON value, in line 1 at character 2'),
-    ('[' * 100000, 'the value is nested too deep, in line 1 at character 1001'),
+    ('[' * 100000, 'the value is nested too deep (fixed limit), in line 1 at character 1001'),
 ])
 def test_json_that_could_mean_several_things_is_refused_with_the_place(typed, reason):
     assert payload_of(typed) == reason
