@@ -182,7 +182,10 @@ def test_each_route_of_a_shared_source_is_charged_its_copy(bus, held_api, start)
 
 @pytest.mark.parametrize('mem_max, count, size, to', [(32, 40, 900 * KIB, SET), (128, 300, 50 * KIB, {})], ids=['memory', 'count'])
 def test_a_shared_source_drains_within_mem_max_during_an_alarm(broker, bus, held_api, start, mem_max, count, size, to):
-    bridge = start(mem_max, **{f'shop{i or ""}': {'from': {'queue': 'shop'}, 'to': to} for i in range(6)})
+    """RabbitMQ announces an alarm only to a connection that has published. A copy that is sent before the announcement waits for the alarm's end."""
+    with bus.publishes() as wait_for:
+        bridge = start(mem_max, **{f'shop{i or ""}': {'from': {'queue': 'shop'}, 'to': to} for i in range(6)})
+        wait_for('celadon.park.for.shop')  # the probe for the backlog queue
     idle = bridge.rss_bytes()
     with contextlib.ExitStack() as alarm:
         with bridge.suspended():
