@@ -154,6 +154,7 @@ def answers(call, host):
         return False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('host', PEERS)
 def test_each_step_does_the_same(call, heard, host):
     check(call, heard, host, f'web-{host}')
@@ -204,6 +205,7 @@ def request_of(transport, conductor):
     return call
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('host', STEPS)
 def test_concurrent_requests_succeed_and_log_their_own_request_ids(request_of, agents, host):
     def move(number):
@@ -230,6 +232,7 @@ def test_the_agent_and_its_caller_catch_the_conductors_exception_by_its_class(re
     assert logged.startswith('WARNING [req-huge] the conductor has no flavor huge')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('host', STEPS)
 def test_no_update_under_a_lock_is_lost(request_of, conductor, host):
     """In step 2, claim() is a coroutine and release() runs in a thread."""
@@ -265,6 +268,7 @@ def test_a_timer_and_a_listener_go_on_after_a_failure(call, bus, agents, heard, 
     heard.events.first(lambda event: event[:2] == (host, 'compute.audit'), begun)
 
 
+@pytest.mark.long
 def test_requests_that_come_with_a_reload_are_answered(call, agents):
     """On upstream's driver, a reload loses those that it has acknowledged and not begun, so nobody calls that agent meanwhile."""
     hosts = [host for host in PEERS if host != 'agent_1_eventlet']

@@ -97,6 +97,7 @@ def test_pipelined_publishes_are_all_confirmed(bus, queue):
     assert bus.queue(queue).ready == 20000
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_any_thread_may_publish(bus, queue):
     assert probe('threads', bus.url(), queue, 1000)[0] == ['CEL_OK=4000 ']
@@ -217,11 +218,13 @@ def test_a_host_that_is_down_is_passed_over(bus):
         assert probe('ready', url, WAIT_MS)[0] == ['CEL_OK ']
 
 
+@pytest.mark.long
 def test_a_broker_that_is_down_is_named_when_the_deadline_passes(bus):
     assert probe('ready', bus.url(port=1), 2000)[0] == [
         'CEL_ETIMEDOUT timed out connecting to the broker: 127.0.0.1 port 1: Connection refused']
 
 
+@pytest.mark.long
 def test_a_blocked_connection_waits_and_publishes_nothing(bus, queue):
     """A memory alarm makes RabbitMQ stop reading from connections that publish."""
     with bus.broker.memory_alarm():
@@ -309,6 +312,7 @@ def thousand_bindings(bus):
         yield probe, lambda keys: wait_for(re.compile(keys))
 
 
+@pytest.mark.long
 def test_thousands_of_bindings_take_turns_in_being_made_again(bus):
     first, last = [str(number) for number in range(10)], [str(number) for number in range(990, 1000)]
     with thousand_bindings(bus) as (listener, wait_for_one):
@@ -323,6 +327,7 @@ def test_thousands_of_bindings_take_turns_in_being_made_again(bus):
     assert set(first) <= set(bound) and not set(last) & set(bound)
 
 
+@pytest.mark.long
 def test_all_bindings_of_an_exchange_that_was_gone_are_made_again_at_once(bus):
     with thousand_bindings(bus) as (listener, wait_for_one):
         with bus.channel() as channel:
@@ -397,6 +402,7 @@ def test_queues_that_the_broker_loses_without_a_word_are_made_again_within_a_min
         assert server.call() == 'CEL_OK'
 
 
+@pytest.mark.long
 def test_consumers_that_the_broker_forgets_without_a_word_are_there_again_after_minutes_of_silence(bus):
     """RabbitMQ has done so in clouds, while the connection was fine. The probe has an RPC server, and a listener on the queue "bound"."""
     with bus.channel() as channel:
@@ -446,6 +452,7 @@ def test_a_broker_that_allows_few_channels_has_more_connections(bus, senders):
     assert 'TRANSPORT-DOWN' not in log
 
 
+@pytest.mark.long
 def test_a_queue_is_declared_while_the_broker_takes_no_messages(bus, queue):
     with bus.broker.memory_alarm():
         lines, log = probe('declare', bus.url(), queue, WAIT_MS)

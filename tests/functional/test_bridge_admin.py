@@ -67,6 +67,7 @@ def test_a_bridge_that_waits_for_its_broker_is_alive_and_not_ready(api, start_br
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_bridge_is_ready_while_it_is_connected_and_consumes(restartable_broker, api, start_bridge):
     """The broker goes away, and it is told; it comes back, and so does the bridge."""
     bus = restartable_broker.vhost()
@@ -86,6 +87,7 @@ def test_a_bridge_is_ready_while_it_is_connected_and_consumes(restartable_broker
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_queue_that_is_gone_is_told_until_it_is_consumed_again(bus, api, start_bridge):
     bridge = start_bridge(watched(bus, api)).ready()
@@ -201,6 +203,7 @@ def test_the_endpoints_at_a_unix_socket_and_requests_that_make_no_sense(bus, api
     assert not path.exists()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('pools', [('a', 'b'), ('a', 'a')], ids=['a source for each', 'one source'])
 def test_a_route_whose_match_has_a_typing_error_is_named_once(bus, api, start_bridge, pools):
     right, wrong = (route(api.url, name=name, pool=pool, match={'event_type': kind})

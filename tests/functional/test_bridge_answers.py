@@ -5,6 +5,8 @@ import base64
 import json
 from collections import Counter
 
+import pytest
+
 from oracle import notification
 from parts import bridge_config, on_all_buses, route
 
@@ -57,6 +59,7 @@ def test_a_body_refuses_what_a_status_accepts_where_the_route_says_so(bus, api, 
     assert json.loads(base64.b64decode(dead.headers['x-celadon-response-body'])) == {'errcode': 310000}
 
 
+@pytest.mark.long
 def test_what_may_have_been_acted_on_is_not_sent_again_where_the_route_says_so(bus, api, start_bridge):
     gate = api.hold()
     bridge = start_bridge(bridge_config(
@@ -149,6 +152,7 @@ def test_a_batch_is_one_request_and_each_event_has_its_own_end(bus, api, start_b
 ALERTS = 'celadon.alerts'
 
 
+@pytest.mark.long
 @on_all_buses
 def test_another_route_tells_of_each_event_that_is_given_up(bus, api, start_bridge):
     """It takes copies: the dead letters stay where they are. Each alert has a key of its own, also those of events with one id, and says the

@@ -112,6 +112,7 @@ def oauth2_at(issuer):
     return {'oauth2': {'token_url': issuer.url, 'client_id': 'bridge', 'client_secret': 'env:PATH'}}
 
 
+@pytest.mark.long
 def test_a_probe_or_a_reload_ends_the_wait_after_a_denied_login(bus, api, start_bridge):
     """Without them, these logins would take minutes."""
     with Issuer() as issuer:
@@ -150,6 +151,7 @@ def test_a_slow_login_may_use_the_timeout_of_the_route(bus, api, start_bridge):
         assert bridge.drain() == 0 and not bridge.lines('BRIDGE-AUTH-NOT-RENEWED')
 
 
+@pytest.mark.long
 def test_keystone_gives_a_token_and_says_where_the_api_is(bus, api, start_bridge, tmp_path):
     """With a password and with an application credential. A refused token is replaced by one that Keystone issues anew."""
     (tmp_path / 'password').write_text(Keystone.password)

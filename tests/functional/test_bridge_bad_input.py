@@ -71,6 +71,7 @@ def test_what_cannot_be_decompressed_becomes_a_dead_letter_as_it_came(bus, api, 
     assert_becomes_a_dead_letter(bus, api, start_bridge, compression, body, why)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_bomb_becomes_a_dead_letter(bus, api, start_bridge):
     assert_becomes_a_dead_letter(bus, api, start_bridge, 'application/x-gzip', zlib.compress(bytes(129 << 20)),
@@ -209,6 +210,7 @@ def test_a_dead_letter_that_is_published_again_is_delivered(bus, api, start_brid
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_request_that_times_out_is_an_attempt(bus, api, start_bridge):
     """No request is waited for without an end."""

@@ -129,6 +129,7 @@ def test_a_blocking_event_is_reported_and_skipped(bus, api, start_bridge, tmp_pa
     assert bus.queue('payments')[:2] == (0, 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('status, outcome, dead', [(200, 'ok', 0), (422, 'dead_letter', 1)])
 def test_skip_waits_for_the_request_in_flight_and_never_discards(bus, api, start_bridge, status, outcome, dead):
     api.respond = lambda request: 500

@@ -25,6 +25,7 @@ def assert_all_delivered_once(bus, bridge, api, count):
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('status', [301, 401, 403, 404, 405, 410, 415, 501, 511])
 def test_a_bad_deployment_stops_the_route_and_makes_no_dead_letters(bus, api, start_bridge, status):
@@ -46,6 +47,7 @@ def test_a_bad_deployment_stops_the_route_and_makes_no_dead_letters(bus, api, st
     assert_all_delivered_once(bus, bridge, api, 100)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('status', [403, 404, 410])
 def test_a_deployment_that_goes_bad_under_load_makes_no_dead_letters(bus, api, start_bridge, status):
     """That events went well until now is no proof that it is this one's fault."""
@@ -97,6 +99,7 @@ def test_an_open_breaker_stops_intake_and_costs_no_attempts(bus, api, start_brid
     assert_all_delivered_once(bus, bridge, api, 50)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_an_api_that_says_when_is_left_alone_by_the_whole_route(bus, api, start_bridge):
     """A "too many requests" is said to one event and heard by all of them."""
@@ -124,6 +127,7 @@ def test_what_an_api_says_to_one_route_holds_for_that_route(bus, api, start_brid
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_the_log_does_not_name_every_route_to_an_api_that_is_away(bus, api, start_bridge):
     """One outage reads as one, from its beginning to its end."""
     api.stop()

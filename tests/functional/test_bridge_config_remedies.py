@@ -175,6 +175,7 @@ def test_a_corrected_condition_matches(tmp_path, condition, remedy, corrected, s
     subprocess.run([program(), 'bridge', 'explain', tmp_path / 'bridge.yaml', json.dumps({'state': state})], check=True, stdout=subprocess.DEVNULL)
 
 
+@pytest.mark.long
 def test_with_the_suggested_mem_max_an_event_of_max_message_is_delivered(api, start_bridge, tmp_path):
     bus, route = FileBus(tmp_path / 'bus.db'), {'name': 'a', 'from': {'queue': 'q'}, 'to': {'url': api.url}, 'max_message': '9MiB'}
     finding, = (line for line in check(bridge_config(bus.url(), route, mem_max='8MiB'), ['doctor']) if 'max_message' in line)

@@ -53,6 +53,7 @@ def test_a_client_certificate_is_shown_and_replaced_without_a_restart(bus, secur
     assert {request.headers['x-celadon-attempt'] for request in api.answered.items()} == {'1'}
 
 
+@pytest.mark.long
 def test_events_wait_until_a_certificate_that_has_expired_is_renewed(bus, secure_api, start_bridge, tmp_path):
     """max_attempts is 1, so one that counted would be the last."""
     api, before = secure_api, len(secure_api.answered)
@@ -85,6 +86,7 @@ def test_an_api_that_wants_a_certificate_is_named_as_that(bus, secure_api, start
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 def test_what_a_proxy_refuses_costs_no_attempt(bus, secure_api, start_bridge, tmp_path):
     """403 and 503 to CONNECT are FREE, 407 is the route's; max_attempts is 1, so one that counted would be the last."""
     api = secure_api

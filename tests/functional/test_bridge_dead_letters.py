@@ -95,6 +95,7 @@ def test_summary_list_and_export_leave_the_queue_as_it_is(bus, four):
     assert run('summary', four).stdout == '0 of 0 dead letters selected\n'
 
 
+@pytest.mark.long
 @on_file_bus
 @pytest.mark.sanitized
 def test_filters_select_the_same_for_list_and_replay(bus, four):
@@ -121,6 +122,7 @@ def test_an_argument_that_could_be_misread_is_refused(bus, four):
     assert bus.queue(DEAD).ready == 4
 
 
+@pytest.mark.long
 @on_file_bus
 @pytest.mark.sanitized
 def test_show_has_the_response_and_where_has_the_command_that_replays(bus, api, start_bridge):
@@ -161,6 +163,7 @@ def test_purge_needs_a_filter_and_a_confirmation(bus, four):
     assert [message.body for message in bus.take(DEAD, 2)] == [b'not a dead letter', b'newer']
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_an_edited_export_is_replayed_and_removes_nothing(bus, four, tmp_path):
@@ -183,6 +186,7 @@ def test_an_edited_export_is_replayed_and_removes_nothing(bus, four, tmp_path):
     assert bus.queue(DEAD).ready == 6
 
 
+@pytest.mark.long
 @on_file_bus
 @pytest.mark.sanitized
 @pytest.mark.parametrize('version', ['current', '0.3'])
@@ -214,6 +218,7 @@ def test_the_fingerprint_of_an_export_never_changes(bus, four):
     assert objects('export', four, '--limit', '1')[0]['fingerprint'] == '8f7b40e703c42daa'
 
 
+@pytest.mark.long
 @on_file_bus
 @pytest.mark.sanitized
 def test_an_export_is_read_as_windows_saves_it(bus, path, tmp_path):
@@ -270,6 +275,7 @@ def test_dead_letters_behind_ten_thousand_others_are_reached(bus, api, path):
     poll(lambda: bus.queue(DEAD).ready == 10100, 'the others')
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_reading_does_not_use_up_a_delivery_limit_of_1(bus, path):
     declare_quorum(bus, 1)
@@ -297,6 +303,7 @@ def test_kill_9_while_dead_letters_are_renewed_loses_none(bus, path):
     assert {int(letter['body']) for letter in objects('export', path)} == set(range(1000))
 
 
+@pytest.mark.long
 def test_another_consumer_of_the_queue_fails_the_command(bus, four):
     with bus.channel() as channel:
         channel.basic_qos(0, 1, False)
@@ -320,6 +327,7 @@ def test_where_finds_an_event_in_the_own_queue_of_a_route_with_a_shared_source(b
     assert (found['place'], found['route'], found['queue']) == ('parked', 'b', 'celadon.park.for.b')
 
 
+@pytest.mark.long
 @on_both_buses
 def test_where_finds_an_event_that_isolation_key_has_moved_aside(bus, api, start_bridge):
     own = 'celadon.park.for.instances'

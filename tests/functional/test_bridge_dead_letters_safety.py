@@ -230,6 +230,7 @@ def test_a_read_only_user_can_override_the_refusal(bus, tmp_path):
     assert numbers_in(bus, DEAD) == list(range(5))
 
 
+@pytest.mark.long
 def test_a_route_is_purged_during_an_alarm_despite_a_delivery_limit(bus, tmp_path):
     prepare(bus, 1, [letter(number) for number in range(5)])
     requeue_all(bus, 5, 1)
@@ -272,6 +273,7 @@ def test_a_full_queue_is_republished(bus, tmp_path):
     assert sorted(numbers_in(bus, DEAD)) == list(range(1001))
 
 
+@pytest.mark.long
 def test_a_dead_letter_stays_if_the_broker_rejects_its_copy(bus, tmp_path):
     prepare(bus, 20, [letter(number) for number in range(4)])
     bus.set_policy('full', f'^{DEAD}$', {'max-length': 2, 'overflow': 'reject-publish'})
@@ -298,6 +300,7 @@ def test_bus_get_and_a_failing_move_keep_the_messages_that_stay(bus):
     assert sorted(numbers_in(bus, DEAD)) == [1, 2]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('queue', ['classic', 20, HIGH])
 def test_dead_letters_stay_if_their_source_queue_rejects_the_replay(bus, tmp_path, queue):
     prepare(bus, queue, [letter(number) for number in range(20)])
@@ -321,6 +324,7 @@ def test_list_prints_each_removed_dead_letter(bus, tmp_path, words):
     assert numbers_in(bus, DEAD) == [1, 2, 4, 5, 7, 8]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('words', REMOVALS, ids=['purge', 'replay'])
 def test_a_list_that_cannot_be_written_stops_the_command(bus, tmp_path, words):
     prepare(bus, 'classic', [letter(number) for number in range(300)])
@@ -370,6 +374,7 @@ def test_a_small_dead_letter_does_not_overtake_large_ones_in_a_slow_replay(bus, 
 # --- Complete results ---
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('queue, consumers', [(20, 2), (HIGH, 1)])
 def test_a_second_command_fails_while_the_first_reads_the_queue(bus, tmp_path, queue, consumers):
     prepare(bus, queue, [letter(number) for number in range(LETTERS)])

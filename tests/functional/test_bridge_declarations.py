@@ -103,6 +103,7 @@ def test_check_online_names_an_owner_only_for_a_queue_that_no_route_declares(bus
     assert 'no queue "jobs" yet: its owner has to declare it' in report.risk and '"jobs"' not in report.fine
 
 
+@pytest.mark.long
 def test_a_route_declares_the_inbound_routes_queue_if_the_broker_starts_late(bus, api, start_bridge):
     port, client = process.free_port(), Client(process.free_port())
     bridge = start_bridge(entry_config(bus.url(port=port), inbound(**BOTH), outbound(api.url, **STRICT), port=client.port), services=False)
@@ -156,6 +157,7 @@ def test_every_pair_of_routes_without_a_warning_starts(bus, api, ask):
     assert bridge.lines('BRIDGE-CONFIG') == bridge.lines('BRIDGE-ROUTE-WAITS') == []
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_doctor_works_for_a_user_with_only_the_tag_management(bus):
     site = Diagnosed(bus)

@@ -73,6 +73,7 @@ PAIRS = {  # an inbound route's `to`, and the `from` that gets its messages
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('target, source', PAIRS.values(), ids=PAIRS)
 def test_each_kind_of_route_works_with_only_its_own_permissions(bus, api, start_bridge, target, source):
     declare_as_service(bus)

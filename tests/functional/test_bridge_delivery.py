@@ -12,6 +12,7 @@ from oracle import inner_text, matching, message_id, notification, sent_texts
 from parts import Gate, Publisher, bridge_config, on_all_buses, random_event, route
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('count', [2000])
 def test_each_matching_notification_arrives_byte_for_byte_and_the_others_are_acked_and_not_sent(
@@ -110,6 +111,7 @@ def quote_with_escapes(text):
 TEXT = '{"message_id":"id-1",\n\t"event_type" : "compute.instance.x", "text": "%s"}'
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('body', [
     pytest.param(envelope(TEXT % '\\u6771\\/\\ud83e\\uddad'), id='escapes'),
@@ -128,6 +130,7 @@ def test_the_text_arrives_as_it_was_sent(bus, api, start_bridge, body):
     assert api.requests.get(0).body == inner_text(body.encode())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('text', ['"\\ud800"', 'NaN', '-Infinity'], ids=['lone-surrogate', 'nan', 'infinity'])
 def test_what_only_python_calls_json_arrives_or_becomes_a_dead_letter_but_is_not_lost(bus, api, start_bridge, text):
     bridge = start_bridge(bridge_config(bus.url(), route(api.url))).ready()
@@ -185,6 +188,7 @@ def test_events_are_acked_one_by_one_while_others_wait(bus, api, start_bridge):
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_requests_in_flight_reach_and_never_exceed_concurrency(bus, api, start_bridge):
     """A limit is one."""
     gate = api.hold()
@@ -212,6 +216,7 @@ def test_while_events_are_handled_as_many_are_there_already(bus, api, start_brid
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @on_all_buses
 def test_a_route_whose_api_hangs_does_not_hold_up_another(bus, api, start_bridge):
     """Each route has its own places."""
@@ -228,6 +233,7 @@ def test_a_route_whose_api_hangs_does_not_hold_up_another(bus, api, start_bridge
     assert Counter(request.path for request in api.requests.items()) == {'/stuck': 4, '/fine': 100}
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_the_wait_between_attempts_doubles_up_to_the_cap_and_is_never_less_than_half_of_that(bus, api, start_bridge):
     """Each event has its own wait, and chance is in it."""
@@ -244,6 +250,7 @@ def test_the_wait_between_attempts_doubles_up_to_the_cap_and_is_never_less_than_
     assert all(wait_ms >= whole_ms / 2 - 1 for wait_ms, whole_ms in zip(waits_ms, (100, 200, 300, 300)))
 
 
+@pytest.mark.long
 @on_all_buses
 def test_an_event_that_fails_does_not_hold_up_the_others(bus, api, start_bridge):
     api.respond = lambda request: 500 if request.key == 'id-0' else 200
@@ -256,6 +263,7 @@ def test_an_event_that_fails_does_not_hold_up_the_others(bus, api, start_bridge)
     assert dead.body == notification(0)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('driver', ['messaging', 'messagingv2'])
 @pytest.mark.parametrize('compression, header', [('gzip', 'application/x-gzip'), ('bzip2', 'application/x-bz2'),

@@ -64,6 +64,7 @@ def test_a_route_that_only_implies_no_limit_does_not_close_its_channel_for_memor
     poll(lambda: len({request.key for request in api.answered.items()}) == 60, 'all events')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('settings', [{}, {**ORDERED, 'delivery_limit': 12}], ids=['unordered', 'ordered'])
 def test_a_moved_dead_letter_has_the_delivery_count_of_its_source_queue(bus, api, start_bridge, settings):
     declare(bus, 12)

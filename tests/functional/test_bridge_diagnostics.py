@@ -98,6 +98,7 @@ def test_a_bridge_that_has_lost_its_event_in_a_failover_may_be_a_standby(bus, ap
     assert 'standby' not in findings('unseen', 'doctor', admin_flag(active))
 
 
+@pytest.mark.long
 def test_stopping_a_bridge_that_cannot_reach_the_api_hands_over_as_its_log_says(bus, api, start):
     declare(bus, SINGLE)
     cut_off = start(config(bus, 'http://127.0.0.1:1', **ORDERED))
@@ -109,6 +110,7 @@ def test_stopping_a_bridge_that_cannot_reach_the_api_hands_over_as_its_log_says(
     api.answered.wait_for(20)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('arguments', [
     QUORUM, {}, SINGLE, {'x-single-active-consumer': False}, QUORUM | SINGLE | {'x-delivery-limit': 10**9},
     QUORUM | SINGLE | {'x-delivery-limit': 7, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': '17', 'x-max-length': 1000}])
@@ -125,6 +127,7 @@ def test_the_log_and_doctor_learn_the_arguments_of_an_ordered_queue_over_amqp(bu
     assert ('out of order' in findings('wrong', *doctor)) == is_shared
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('settings, is_above', [({}, True), ({'delivery_limit': 6}, True), ({'delivery_limit': 5}, False)])
 def test_a_delivery_limit_above_the_limit_of_the_queue_is_reported(bus, api, start, settings, is_above):
     declare(bus, QUORUM | SINGLE | {'x-delivery-limit': 5})
@@ -190,6 +193,7 @@ def test_removed_binding_keys_are_reported_with_commands_that_remove_only_those_
     assert Admin(bridge).route('ledger')['received'] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('accounts, padding', [(2, 0), pytest.param(2, 100_000, marks=pytest.mark.long), pytest.param(20, 0, marks=pytest.mark.long)])
 def test_a_stall_is_wrong_and_ends_with_a_skip_of_the_busiest_key(bus, api, start, accounts, padding):
     """The padding exhausts mem_max. Twenty bad accounts open the circuit breaker."""
@@ -224,6 +228,7 @@ def test_a_stall_is_reported_on_the_embedded_broker(tmp_path, api, start):
     admin.wait_for_note('stall all other keys')
 
 
+@pytest.mark.long
 def test_blocking_events_with_one_id_can_be_skipped_as_the_refusal_advises(bus, api, start):
     declare(bus, SINGLE)
     api.respond = lambda request: 500
@@ -246,6 +251,7 @@ def test_notes_name_a_fourth_route_instead_of_counting_one_more(tmp_path, api, s
         assert admin.ask('/readyz').json()['notes'][3:] == [last]
 
 
+@pytest.mark.long
 def test_a_management_api_that_denies_the_user_is_wrong_only_if_it_was_asked_for(bus):
     """doctor tries the default port of the URL's first working host, so a stand-in listens there, at a loopback address of its own."""
     class Denying(http.server.BaseHTTPRequestHandler):
@@ -265,6 +271,7 @@ def test_a_management_api_that_denies_the_user_is_wrong_only_if_it_was_asked_for
             server.shutdown()
 
 
+@pytest.mark.long
 def test_top_once_shows_the_queues_as_they_are_now(bus, api, start):
     declare(bus)
     bridge = start(config(bus, api.url))
@@ -274,6 +281,7 @@ def test_top_once_shows_the_queues_as_they_are_now(bus, api, start):
         assert [queue['messages'] for queue in queues if queue['use'] == 'dead_letter'] == [count]
 
 
+@pytest.mark.long
 def test_a_note_survives_control_characters_and_a_cut_character_and_its_command_works(bus, api, start):
     declare(bus, SINGLE)
     api.respond = lambda request: 500

@@ -76,6 +76,7 @@ def test_only_the_exact_key_is_moved_as_a_persistent_copy_for_any_route(bus, api
     assert (again.headers['x-celadon-origin-key'], again.headers['x-celadon-maybe-delivered']) == ('kept', 1)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('refusal', ['missing', 'full'])
 def test_a_refused_move_blocks_only_its_key_and_can_be_skipped(bus, payments, server, start_bridge, refusal):
@@ -97,6 +98,7 @@ def test_a_refused_move_blocks_only_its_key_and_can_be_skipped(bus, payments, se
     assert take_ids(bus, 2) == [f'{FROZEN}-2', f'{FROZEN}-3'] and payments.booked[FROZEN] == 0
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 @pytest.mark.parametrize('interruption', ['reconnect', 'restart'])
 def test_only_the_redelivery_of_an_interrupted_move_is_moved(bus, payments, server, start_bridge, interruption):
@@ -137,6 +139,7 @@ def test_a_paused_route_moves_no_event(bus, api, start_bridge):
     assert take_ids(bus, 2) == [f'{FROZEN}-1', f'{FROZEN}-2']
 
 
+@pytest.mark.long
 def test_a_skipped_payment_of_the_second_route_is_replayed_to_that_route(bus, api, start_bridge):
     api.respond = lambda request: 422
     bridge = start_bridge(diverting(bus, api).replace('  strict:', '  order_block_max: 1ms\n  strict:'), services=False).ready()
@@ -149,6 +152,7 @@ def test_a_skipped_payment_of_the_second_route_is_replayed_to_that_route(bus, ap
     assert api.answered.first(lambda request: request.status == 200).key == f'{FROZEN}-1'
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('change', ['remove the route', 'remove the route and its entry', 'rename the route', 'change the queue'])
 def test_a_reload_that_strands_payments_is_reported(bus, api, start_bridge, change):
     api.respond = lambda request: 422

@@ -10,6 +10,7 @@ from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report, binding,
 pytestmark = pytest.mark.brokers
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('arguments', [QUORUM | SINGLE, QUORUM], ids=['single', 'shared'])
 def test_a_single_active_consumer_that_the_user_cannot_see_is_unseen_and_not_absent(bus, api, start_bridge, arguments):
     site = Diagnosed(bus, api.url, ORDERED)
@@ -48,6 +49,7 @@ def https_management(broker):
     broker.evaluate('rabbit_web_dispatch:unregister_context(test_tls)')
 
 
+@pytest.mark.long
 def test_the_management_api_is_verified_with_the_ca_of_the_broker(bus, https_management, tmp_path):
     def doctor(url, management=https_management, **environment):
         return Report('bridge', 'doctor', '--url', url, '--management', management, environment=environment)
@@ -78,6 +80,7 @@ def test_a_user_who_may_configure_a_topic_exchange_learns_its_durability_and_cha
     assert declared(bus)[1] == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind, finding', [('direct', 'is not a wildcard'), ('fanout', 'remove "keys"'), ('headers', 'every message')])
 def test_without_the_configure_permission_an_exchange_is_unseen_or_read_from_the_management_api(bus, api, kind, finding):
     site = Diagnosed(bus, api.url, binding(keys=['order.*']))
@@ -117,6 +120,7 @@ def test_a_transient_exchange_behind_from_queue_is_reported(bus, durable):
     assert (TRANSIENT in site.doctor().risk) == (not durable and bus.broker.version != releases.NEWEST)
 
 
+@pytest.mark.long
 def test_the_routes_of_an_exchange_share_one_probe(bus, api, start_bridge):
     site = Diagnosed(bus, api.url, *(binding(f'orders-{number}') for number in range(10)))
     site.declare_exchange()

@@ -61,6 +61,7 @@ def test_each_pitfall_of_the_manual_has_a_test():
     assert set(re.findall(r'^\| \[?(.*?)(?:\]| \|)', section, re.MULTILINE)) == {'Pitfall', *PITFALLS, *CLUSTER_PITFALLS}
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 @pytest.mark.parametrize('row', PITFALLS)
 def test_doctor_reports_the_pitfall(bus, api, row):
@@ -122,6 +123,7 @@ def test_check_online_names_each_missing_permission(bus, api):
         assert f'"{permission}"' in site.check_online().wrong
 
 
+@pytest.mark.long
 def test_check_online_verifies_the_login_and_the_certificate_of_each_node_and_api(broker, bus, api):
     def wrong(password, port):
         hosts = f'{site.user}:{PASSWORD}@localhost:{broker.tls_port},{site.user}:{password}@localhost:{port}'

@@ -82,6 +82,7 @@ def test_what_cannot_become_a_message_is_told(bus, ask):
     assert bus.queue('orders').ready == 2
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_routing_key_and_headers_can_come_from_request_headers_and_json(bus, ask):
     to = {'exchange': 'shop', 'routing_key': '{headers.x-region}.{json:/items/1/a~1b|default:"none"}', 'headers': {'x-note': '{json:/note}'}}
@@ -112,6 +113,7 @@ def test_routing_key_and_headers_can_come_from_request_headers_and_json(bus, ask
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('request_line, length, body', [('DELETE /orders', None, '{"cart": 7}'), ('POST /orders', None, '{"cart": 7}'),
                                                         ('POST /orders', 16, '{"name": "Zoë 🙂"}'), ('POST /orders', 5000, '{"name": "%s"}' % ('ß' * 4988))])
 def test_no_message_is_made_of_a_request_with_a_wrong_length(bus, ask, request_line, length, body):
@@ -135,6 +137,7 @@ def test_the_first_requests_to_an_exchange_may_come_at_once(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_no_message_counts_that_no_queue_has(bus, ask):
     fixed = {'name': 'fixed', 'from': {'http': '/fixed'}, 'to': {'exchange': 'shop', 'routing_key': 'fixed'}}
@@ -171,6 +174,7 @@ def test_check_knows_that_a_binding_declares_the_queue_of_an_inbound_route(bus, 
     assert done.returncode == 0 and 'the bridge declares it' in done.stdout and 'requests get 503' not in done.stdout
 
 
+@pytest.mark.long
 def test_with_declare_false_the_consumer_declares_the_queue(bus, ask, tmp_path):
     """RabbitMQ rejects the consumer's declaration if the queue exists with other arguments."""
     route = {**ORDERS, 'to': {'queue': 'orders', 'declare': False}}
@@ -198,6 +202,7 @@ def test_a_user_without_rights_is_told_and_disturbs_nobody(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_an_exchange_that_was_away_for_a_moment_closes_its_route_for_no_longer(bus, ask):
     """However many messages were under way to it."""
     bus.bind_queue('eu', 'shop', ['order.eu'])
@@ -231,6 +236,7 @@ def test_what_the_broker_refuses_for_one_path_closes_no_other(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('path, body, answer', [('/shop/us', b'{}', (400, 'unprocessable')), ('/orders', b'x' * 1001, (413, 'too_large'))])
 def test_what_the_broker_refuses_of_one_client_has_no_message_of_others_sent_again(broker, bus, ask, path, body, answer):
     """RabbitMQ closes the channel over each of these, and confirms no message that is under way there."""
@@ -251,6 +257,7 @@ def test_what_the_broker_refuses_of_one_client_has_no_message_of_others_sent_aga
     assert bus.queue('orders').ready == 2
 
 
+@pytest.mark.long
 def test_a_notification_that_is_refused_is_not_tried_with_each_request(bus, ask):
     audit = {'name': 'audit', 'from': {'http': '/audit'}, 'to': {'notifications': {'exchange': 'shop', 'event_type': 'a'}}}
     with AmqpProxy(bus.broker.port) as proxy:
@@ -263,6 +270,7 @@ def test_a_notification_that_is_refused_is_not_tried_with_each_request(bus, ask)
         assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_only_calls_need_the_connection_for_replies(bus, ask):
     prices = {'name': 'prices', 'from': {'http': '/prices'}, 'to': {'queue': 'prices', 'reply': True, 'timeout': '300ms'}}
     with AmqpProxy(bus.broker.port) as proxy:
@@ -287,6 +295,7 @@ def test_a_message_that_is_too_large_for_the_broker_is_too_large(broker, bus, as
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_broker_with_an_alarm_costs_no_body(broker, bus, ask):
     bridge, client = ask(bus.url(), {**ORDERS, 'to': {'queue': 'orders', 'timeout': '1s'}})
     poll(lambda: client.send('/orders')[0] == 202, 'a confirmation within a second')
@@ -298,6 +307,7 @@ def test_a_broker_with_an_alarm_costs_no_body(broker, bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_method_that_an_alarm_delays_may_run_yet(broker, bus, ask):
     bus.bind_queue('compute', 'shop', ['compute'])
     bridge, client = ask(bus.url(), {'name': 'a', 'from': {'http': '/a'}, 'to': {'rpc': {'exchange': 'shop', 'topic': 'compute', 'method': 'a'}}})
@@ -308,6 +318,7 @@ def test_a_method_that_an_alarm_delays_may_run_yet(broker, bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_bridge_without_its_broker_says_so(restartable_broker, ask):
     bus = restartable_broker.vhost()
     bridge, client = ask(bus.url(), admin={'listen': '127.0.0.1:0'})
@@ -327,6 +338,7 @@ def test_a_bridge_without_its_broker_says_so(restartable_broker, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_reloads_and_the_end_fail_no_request(bus, ask):
     bridge, client = ask(bus.url())
@@ -345,6 +357,7 @@ def test_reloads_and_the_end_fail_no_request(bus, ask):
     assert bus.queue('orders').ready == 1001
 
 
+@pytest.mark.long
 def test_a_reload_takes_effect_before_the_next_request(bus, ask, api):
     bridge, client = ask(f'rabbit://guest:guest@127.0.0.1:{process.free_port()}/', admin={'listen': '127.0.0.1:0'})
     admin = Admin(bridge.ready())
@@ -357,6 +370,7 @@ def test_a_reload_takes_effect_before_the_next_request(bus, ask, api):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_requests_are_taken_although_the_only_route_from_a_queue_is_refused(bus, ask, api):
     reader = {'name': 'reader', 'from': {'queue': 'secret'}, 'to': {'url': api.url}}
     bus.bind_queue('secret', 'shop', ['secret'], durable=True)
@@ -383,6 +397,7 @@ def test_a_stop_takes_no_more_events_while_it_awaits_a_request(bus, ask, api):
     assert bridge.wait_exit() == 0
 
 
+@pytest.mark.long
 def test_a_stop_answers_the_calls_that_the_bridge_itself_has_to_answer(bus, ask, api):
     prices = {'name': 'prices', 'from': {'http': '/prices'}, 'to': {'queue': 'prices', 'reply': True}}
     answer = {'name': 'answer', 'from': {'queue': 'prices', 'reply': True}, 'to': {'url': api.url}, 'concurrency': 1}
@@ -399,6 +414,7 @@ def test_a_stop_answers_the_calls_that_the_bridge_itself_has_to_answer(bus, ask,
     assert bridge.wait_exit() == 0
 
 
+@pytest.mark.long
 def test_the_first_example_does_what_is_shown(bus, start_bridge):
     page = (ROOT / 'docs/guides/publishing-over-http.md').read_text(encoding='utf-8')
     bridge = start_bridge(documented_config('docs/guides/publishing-over-http.md', bus.url(), ''), services=False).ready()
@@ -475,6 +491,7 @@ def test_a_cloudevent_leaves_as_the_same_one(bus, ask, api, kind, body, headers,
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_the_attributes_of_a_binary_cloudevent_arrive_byte_for_byte(bus, ask, api):
     """Consumers of the queue get the decoded values."""
@@ -491,6 +508,7 @@ def test_the_attributes_of_a_binary_cloudevent_arrive_byte_for_byte(bus, ask, ap
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('mode, fitting, error', [('binary', 84, 'more than the 84 attributes'), ('structured', 256, 'more than 256 attributes')])
 def test_a_cloudevent_is_delivered_with_all_attributes_or_dead_lettered(bus, ask, api, mode, fitting, error):
     bridge, _ = ask(bus.url(), ORDERS, {'name': 'reader', 'from': {'queue': 'orders'}, 'to': {'url': api.url, 'cloudevents': mode}})

@@ -85,6 +85,7 @@ def test_a_web_server_answers_through_the_queue(bus, ask, api):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_one_callers_429_delays_no_other(bus, ask, api):
     other = {**ASK, 'name': 'ask-other', 'from': {'http': '/other'}, 'to': {'queue': 'other', 'reply': True}}
     bridge, client = ask(bus.url(), ASK, other, route(api.url, **ANSWER),
@@ -97,6 +98,7 @@ def test_one_callers_429_delays_no_other(bus, ask, api):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_no_call_is_made_after_its_caller_has_given_up(bus, ask, api):
     """The time in which the bridge itself keeps it counts."""
     brief = {**ASK, 'name': 'brief', 'from': {'http': '/brief'}, 'to': {**ASK['to'], 'timeout': '1s'}}
@@ -138,6 +140,7 @@ def test_any_program_can_reply(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_the_log_says_why_a_reply_reaches_nobody(bus, ask):
     bridge, client = ask(bus.url(), {**ASK, 'to': {**ASK['to'], 'timeout': '3s'}})
 
@@ -151,6 +154,7 @@ def test_the_log_says_why_a_reply_reaches_nobody(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_client_that_has_ended_its_side_gets_its_answer(bus, ask):
     bridge, client = ask(bus.url(), ASK)
     with Replier(bus, lambda message: (time.sleep(2), (b'said', {}))[1]), socket.create_connection(('127.0.0.1', client.port)) as connection:
@@ -160,6 +164,7 @@ def test_a_client_that_has_ended_its_side_gets_its_answer(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_call_without_an_answer_ends_in_time(bus, ask):
     bridge, client = ask(bus.url(), {**ASK, 'to': {**ASK['to'], 'timeout': '300ms'}})
     poll(lambda: client.code('/prices') == (504, 'timeout'), 'a connection for replies')
@@ -172,6 +177,7 @@ def raw_request(body, path='/prices'):
     return f'POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}'.encode()
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_client_that_leaves_frees_its_place(bus, ask):
     asked = threading.Event()
@@ -192,6 +198,7 @@ def test_a_client_that_leaves_frees_its_place(bus, ask):
     assert all('code=busy' in line.text for line in bridge.lines('BRIDGE-REQUEST'))
 
 
+@pytest.mark.long
 def test_a_request_may_come_while_the_one_before_it_is_a_call(bus, ask):
     bridge, client = ask(bus.url(), ASK)
     with Replier(bus, lambda message: (time.sleep(2.5 if bytes(message.body) == b'one' else 0), (b'to ' + bytes(message.body), {}))[1]):
@@ -206,6 +213,7 @@ def test_a_request_may_come_while_the_one_before_it_is_a_call(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_nobody_gets_the_answer_to_another_call(bus, ask, rng):
     """Large replies share little memory, and wait for it at the broker."""
@@ -245,6 +253,7 @@ def full(bridge, client, path, body):
         yield
 
 
+@pytest.mark.long
 def test_large_replies_that_wait_for_room_delay_no_small_one(bus, ask):
     asked = []
 
@@ -264,6 +273,7 @@ def test_large_replies_that_wait_for_room_delay_no_small_one(bus, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_replies_come_again_after_the_broker_was_away(restartable_broker, ask):
     bus = restartable_broker.vhost()
     bridge, client = ask(bus.url(), ASK)
@@ -278,6 +288,7 @@ def test_replies_come_again_after_the_broker_was_away(restartable_broker, ask):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_replies_come_again_after_the_broker_has_forgotten_who_consumes_them(bus, ask):
     bridge, client = ask(bus.url(), {**ASK, 'to': {**ASK['to'], 'timeout': '2s'}})
     with Replier(bus, lambda message: (b'1', {})):
@@ -339,6 +350,7 @@ def test_a_method_answers_with_its_result(bus, ask, server):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_method_is_not_called_without_room_for_its_result(bus, ask, server):
     brief = rpc('brief', method='fill')
     brief['to']['timeout'] = '1s'
@@ -354,6 +366,7 @@ def test_a_method_is_not_called_without_room_for_its_result(bus, ask, server):
 TRACEBACK = 'Traceback (most recent call last):\n  File "/srv/secret.py", line 7'
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_only_failures_that_are_listed_get_to_the_client(bus, ask, server):
     listed = {404: 'nova.exception.InstanceNotFound', 409: 'Conflict', 400: 'builtins.ValueError'}
@@ -397,6 +410,7 @@ class Compute:
         return ' 10:14:02 up 21 days,  3:01,  1 user,  load average: 0.00, 0.01, 0.05'
 
 
+@pytest.mark.long
 def test_the_examples_of_calls_do_what_is_shown(bus, start_bridge, api):
     api.respond = lambda request: (200, {'body': '{"price": 12}'}) if (request.path, request.body) == ('/prices', b'{"item": 7}') else 400
     page = re.search(r'^## Calls from HTTP clients\n.*', (ROOT / 'docs/guides/rpc-and-replies.md').read_text(encoding='utf-8'),

@@ -110,6 +110,7 @@ def test_an_unmatched_request_is_dropped_only_with_on_unmatched_ack_and_is_count
     assert bus.queue('rejects').ready == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_transform_runs_after_the_signature_check_and_templates_read_the_original(bus, ask, tmp_path):
     (tmp_path / 'secret').write_text('secret')
@@ -139,6 +140,7 @@ def test_a_transform_runs_after_the_signature_check_and_templates_read_the_origi
     assert 'private words' not in repr(bridge.log.items())
 
 
+@pytest.mark.long
 def test_an_endless_jq_program_is_stopped_and_stalls_no_other_route(bus, ask):
     bridge, client = ask(bus.url(), inbound('jq', to={'transform': {'jq': 'if .spin then until(false; .) else . end'}, 'timeout': '1m'}),
                          inbound('plain'), admin=ADMIN)
@@ -199,6 +201,7 @@ def test_a_request_with_an_invalid_element_or_too_many_publishes_nothing(bus, as
     assert bus.queue('bare').ready == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_split_request_gets_its_fixed_response_only_after_all_confirms(bus, ask):
     response = {'body': '[accepted]\n', 'content_type': 'text/xml'}

@@ -37,6 +37,7 @@ def test_a_nack_gives_503_although_an_earlier_element_is_unroutable(bus, ask):
     assert client.code('/r', json.dumps([{'key': 'unbound'}, {'key': 'full'}])) == (503, 'refused')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('names', [('plain', 'split'), ('split', 'plain')])
 def test_an_array_has_one_channel_on_a_connection_that_no_plain_route_uses(broker, bus, ask, names):
     """A plain route spreads messages with new routing keys over a pool of channels. RabbitMQ would reorder the elements only now and then."""
@@ -122,6 +123,7 @@ def post_events(port, name, features, events):
     return [{**event, **added} for event in events if 'match' not in features or event['keep'] == 'yes']
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_combined_features_keep_each_event_unchanged_and_in_order(bus, ask, api, start_bridge, tmp_path):
     seed = int(os.environ.get('CELADON_SEED', random.randrange(2**32)))

@@ -104,6 +104,7 @@ def _outcome(server, ledger):
                    headers['x-celadon-error'])
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('name', CASES)
 def test_each_fault_of_an_api_has_the_outcome_that_is_documented(seen, name):
@@ -144,6 +145,7 @@ def test_an_answer_that_nobody_asked_for_is_not_taken_for_one(bus, start_bridge)
     ledger.balance(server.requests.items())
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_an_expired_certificate_is_the_routes_fault_and_its_events_wait_for_a_new_one(bus, start_bridge, tmp_path):
     """No attempt is spent on an API that cannot prove who it is; nothing is even sent there."""
@@ -165,6 +167,7 @@ def test_an_expired_certificate_is_the_routes_fault_and_its_events_wait_for_a_ne
     ledger.balance(server.requests.items())
 
 
+@pytest.mark.long
 def test_a_route_makes_no_more_connections_than_it_has_requests_at_once(bus, start_bridge):
     """And keeps them: a thousand events need no seventeenth."""
     ledger = Ledger(bus)

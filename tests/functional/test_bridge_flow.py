@@ -63,6 +63,7 @@ def test_bridges_that_send_one_at_a_time_share_a_few_slow_jobs(bus, api, start_b
     wait_for_all(api, 2)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_what_waits_for_the_rate_of_a_server_waits_in_its_queue(bus, api, start_bridge):
     names = ('one', 'two', 'three')

@@ -213,6 +213,7 @@ def play_slack(request, outcome):
     return 200, {'ok': False, 'error': error} if error else {'ok': True, 'ts': '1503435956.000247'}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('name, play, error', [
     ('opensearch', play_opensearch, 'mapper_parsing_exception'), ('couchdb', play_couchdb, 'no amount'),
     ('graphql', serve_graphql, 'errors'), ('clickhouse', play_clickhouse, 'Cannot parse'), ('slack', play_slack, 'msg_too_long')])

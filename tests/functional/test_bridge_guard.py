@@ -75,6 +75,7 @@ def test_who_has_a_secret_may_send(bus, ask, place):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_secret_that_cannot_be_read_any_more_stays_good(bus, ask, place, tmp_path):
     """Its file may be about to be written."""
     bridge, client = ask(bus.url(), ORDERS, http={'auth': {'bearer': place('one', 'secret-one')}})
@@ -86,6 +87,7 @@ def test_a_secret_that_cannot_be_read_any_more_stays_good(bus, ask, place, tmp_p
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_secret_that_is_no_key_does_not_replace_one(bus, ask, place):
     bridge, client = ask(bus.url(), hook('standard', place('key', SECRETS['standard'])))
     place('key', SECRETS['standard'].removeprefix('whsec_'))
@@ -94,6 +96,7 @@ def test_a_secret_that_is_no_key_does_not_replace_one(bus, ask, place):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_another_secret_takes_a_reload_and_another_address_a_restart(bus, ask, place):
     one, two = place('one', 'secret-one'), place('two', 'secret-two')
     bridge, client = ask(bus.url(), ORDERS, http={'auth': {'bearer': one}})
@@ -111,6 +114,7 @@ def test_another_secret_takes_a_reload_and_another_address_a_restart(bus, ask, p
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_strangers_cost_a_head(ask, place):
     """They are refused before the broker is waited for, and before a body is asked for."""
     bridge, client = ask(f'rabbit://guest:guest@127.0.0.1:{process.free_port()}/', ORDERS, hook('github', place('hook', 'secret')),
@@ -301,6 +305,7 @@ def test_the_recipe_takes_webhooks_as_other_senders_sign_them(bus, ask, place):
     assert bus.queue('hooks').ready == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('described, digest, signed', [
     ({'algorithm': 'sha1', 'prefix': 'sha1='}, 'sha1', b''),
     ({'algorithm': 'sha512', 'encoding': 'base64'}, 'sha512', b''),

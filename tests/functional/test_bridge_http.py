@@ -121,6 +121,7 @@ def test_nginx_reads_no_other_requests_in_the_same_bytes(start_bridge, nginx, rn
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_bodies_of_each_size_arrive_as_they_are_with_nginx_in_front_and_without(bus, ask, nginx, rng):
     bridge, client = ask(bus.url(), port=nginx.bridge_port)

@@ -37,6 +37,7 @@ def test_events_are_delivered_to_the_name_that_the_certificate_proves(bus, api, 
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('case, why', [
     pytest.param('another-name', "the certificate of localhost is refused: hostname mismatch",

@@ -16,6 +16,7 @@ def orders(bus, api, **settings):
                                      'backoff': {'base': '200ms', 'cap': '200ms'}, **settings}, park={'ladder': ['200ms']})
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_an_event_without_an_id_has_one_key_for_all_attempts_and_in_its_dead_letter(bus, api, start_bridge):

@@ -58,6 +58,7 @@ def test_retry_after_pauses_only_its_key_until_an_operator_probes(bus, api, star
     assert_delivered_once(api, bridge, keys('big', 100) | keys('small', 20))
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_an_outage_of_one_key_dead_letters_nothing(bus, api, start_bridge):
     """The other keys' successes do not make this key's attempts count."""
@@ -85,6 +86,7 @@ def test_failures_of_several_keys_open_the_routes_breaker(bus, api, start_bridge
     assert_delivered_once(api, bridge, set().union(*(keys(tenant, 1) for tenant in range(20))))
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_a_flood_that_hangs_leaves_a_slot_and_moves_aside_once(bus, api, start_bridge):

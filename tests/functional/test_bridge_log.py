@@ -62,6 +62,7 @@ def test_an_audit_log_has_the_final_outcome_of_every_event_in_a_burst(tmp_path, 
     assert not bridge.lines('BRIDGE-LOG-SUPPRESSED')
 
 
+@pytest.mark.long
 def test_an_audit_log_has_every_accepted_request_and_counts_the_errors_that_it_suppresses(tmp_path, ask):
     bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), log={'outcomes': 'all'}, admin={'listen': '127.0.0.1:0'})
     admin, errors, ids = Admin(bridge), 0, []
@@ -124,6 +125,7 @@ def test_refusals_have_a_rate_limit_that_other_clients_cannot_use_up(tmp_path, a
     assert 100 <= sum(' status=422 ' in line.text for line in bridge.lines('BRIDGE-REQUEST')) == sent['/a'] - suppressed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('room', [0, 50], ids=['between lines', 'within a line'])
 def test_a_full_disk_counts_every_lost_line_and_the_next_line_is_whole(tmp_path, room):
     """A limit on the file's size stands for the full disk. The broker is in memory, so that the limit hits only the log."""
@@ -149,6 +151,7 @@ def test_a_full_disk_counts_every_lost_line_and_the_next_line_is_whole(tmp_path,
     assert [len(line) for line in lines if not line.endswith('}')] == [room] * bool(room)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('log_format', ['json', 'text'])
 def test_only_the_lines_about_a_validly_traced_event_end_their_fields_with_the_trace_id(tmp_path, api, log_format):
     trace_id, port = '0af7651916cd43dd8448eb211c80319c', process.free_port()

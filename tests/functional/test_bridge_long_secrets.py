@@ -57,6 +57,7 @@ def test_each_of_three_hosts_may_have_the_longest_password(bus, ask, secret):
         assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_a_login_that_is_too_large_for_the_broker_names_the_brokers_setting(bus, ask, secret):
     bridge, _ = ask(bus.url(add_user(bus), f'{{{secret}}}'), {'name': 'in', 'from': {'http': '/in'}, 'to': {'queue': 'in'}})

@@ -173,6 +173,7 @@ def test_doctor_finds_queues_of_notifiers_that_nobody_reads(bus, tmp_path):
         assert len(findings['unseen']) == 2
 
 
+@pytest.mark.long
 def test_a_trial_notification_is_nothing_wrong(bus, api, tmp_path):
     path = write(tmp_path, bridge_config(bus.url(), route(api.url)))
     assert run_program('notify', '--url', bus.url(), '--exchange', 'nova', 'compute.instance.create.end').returncode == 0
@@ -235,6 +236,7 @@ def test_what_is_advised_against_limits_for_all_queues_works(broker, bus, api, s
     poll(lambda: not advised(), 'the remedies')
 
 
+@pytest.mark.long
 def test_the_doctor_of_all_looks_at_machine_broker_and_bridge(bus, api, tmp_path):
     bus.bind_queue('versioned_notifications.error', keys=['versioned_notifications.error'])
     bus.publish(b'1', key='versioned_notifications.error')
@@ -263,6 +265,7 @@ def test_a_right_that_only_parked_events_need_is_told_before_the_start(bus, api,
     assert look('check', '--online', bridge.config_path)[1]['wrong'] == [f'park: {failed.text}']
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('there', [False, True])
 def test_a_right_that_a_binding_needs_is_told_before_the_start(bus, api, start_bridge, there):
     exchange(bus, 'shop', 'topic')
@@ -277,6 +280,7 @@ def test_a_right_that_a_binding_needs_is_told_before_the_start(bus, api, start_b
     assert look('check', '--online', bridge.config_path)[1]['wrong'] == [failed.text]
 
 
+@pytest.mark.long
 def test_who_consumes_a_queue_exclusively_is_told_and_seen_with_the_management_api(broker, bus, api, start_bridge):
     management = ['--management', broker.start_management()]
     declare(bus, 'work')

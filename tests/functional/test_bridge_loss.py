@@ -198,6 +198,7 @@ def test_kill_9_at_random_instants_costs_answers_or_second_calls_as_the_route_sa
         assert all(answered == 1 for _, answered in outcomes)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_sigterm_and_reloads_under_load_answer_each_call_once(bus, api, start_bridge, calls, rng):
     """Whatever was begun is answered, and the next one has the rest."""
@@ -258,6 +259,7 @@ def test_a_bridge_without_descriptors_loses_nothing_and_blames_no_event(bus, api
     note(books.balance(api.requests.items()))
 
 
+@pytest.mark.long
 def test_a_wall_clock_that_jumps_loses_nothing_and_hurries_nothing(bus, api, start_bridge, books, rng, note):
     """Weeks forward, weeks back, while events wait in hand and in the ladder; no wait and no age goes by that clock."""
     clock = WallClock()
@@ -273,6 +275,7 @@ def test_a_wall_clock_that_jumps_loses_nothing_and_hurries_nothing(bus, api, sta
     assert len({line.raw[:11] for line in bridge.log.items()}) > 1  # another day: it did jump
 
 
+@pytest.mark.long
 def test_a_broker_that_takes_no_messages_gets_acknowledgements_and_what_needs_a_copy_is_held(
         bus, api, start_bridge, books, rng, note):
     """While RabbitMQ's memory is full, events are delivered; what is to be parked or to be a dead letter stays unacknowledged."""
@@ -311,6 +314,7 @@ def test_an_api_that_throttles_everything_at_full_rate_costs_no_memory(bus, star
     assert balance.ends == {DELIVERED: 1000}
 
 
+@pytest.mark.long
 def test_an_acknowledgement_that_is_lost_brings_no_second_request(bus, api, start_bridge, books):
     """The connection breaks between an answer and the acknowledgement, again and again; what comes once more is known."""
     with AmqpProxy(bus.broker.port) as proxy:

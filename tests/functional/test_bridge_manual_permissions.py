@@ -94,6 +94,7 @@ def reject_and_replay(bridge, bus, api, route):
     api.requests.first(lambda request: request.path.endswith(f'/{name}') and key.encode() in request.body, start)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('text', list(manual_configurations()))
 def test_a_configuration_of_the_manual_works_with_its_printed_permissions(text, broker, api, start_bridge, request, monkeypatch):
     def new_bus():

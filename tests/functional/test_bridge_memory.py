@@ -78,6 +78,7 @@ def jobs(bus):
         channel.queue_declare('jobs', durable=True, auto_delete=False)
 
 
+@pytest.mark.long
 def test_answers_that_are_too_many_for_the_memory_are_read_one_after_the_other(bus, jobs, start_bridge):
     """A hostile API, or a generous one: forty large answers, for each of which somebody waits."""
     large = 600_000
@@ -100,6 +101,7 @@ def test_an_answer_that_the_memory_is_too_small_for_is_cut_and_its_caller_told(b
         assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_results_of_calls_are_within_the_memory_too(bus, api, start_bridge, caller):
     """Those that take too much when they are parsed are failures."""
     result = ['x' * 1000] * 400

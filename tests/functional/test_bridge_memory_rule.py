@@ -109,6 +109,7 @@ def fill(bus, bridge, route, events, step):
     return count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('size, step', [(200, 50), (8 * KIB, 40), (64 * KIB, 10), (400 * KIB, 1)])
 def test_a_route_uses_half_of_mem_max_before_it_reports_a_lack_of_memory(bus, start, size, step):
     bridge = start(48, orders=BLOCKING)
@@ -121,6 +122,7 @@ def test_a_route_uses_half_of_mem_max_before_it_reports_a_lack_of_memory(bus, st
         assert 'route orders is waiting for memory' in run_program(command, f'--admin={Admin(bridge).address.removeprefix("http://")}').stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('to', [SET, JQ, ALL_STEPS], ids=['transform', 'jq', 'all'])
 def test_an_ordered_route_that_copies_bodies_uses_half_of_mem_max(bus, held_api, start, to):
     bridge = start(48, orders=BLOCKING | {'to': to})
@@ -134,6 +136,7 @@ def test_an_ordered_route_that_copies_bodies_uses_half_of_mem_max(bus, held_api,
     assert bridge.rss_bytes(at_most=True) - idle <= 48 * MIB
 
 
+@pytest.mark.long
 def test_large_events_behind_small_events_of_many_keys_keep_the_memory_for_their_copies(bus, held_api, start):
     bridge = start(48, orders=BLOCKING | {'order_key': '{headers.key}', 'concurrency': 64, 'to': SET})
     idle = bridge.rss_bytes()
@@ -156,6 +159,7 @@ def test_a_retry_is_not_charged_again_for_a_copy_that_a_later_event_covers(bus, 
     assert round(value(Admin(bridge).metrics(), 'memory_bytes') / MIB) == 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('to, is_dense', [(GZIP, True), (JQ, False), (ALL_STEPS, False)], ids=['gzip', 'jq', 'all'])
 def test_a_request_is_charged_the_size_of_its_copy(bus, held_api, start, to, is_dense):
     bridge = start(48, orders={'concurrency': 500, 'to': to})
@@ -168,6 +172,7 @@ def test_a_request_is_charged_the_size_of_its_copy(bus, held_api, start, to, is_
     assert 24 * MIB <= bridge.rss_bytes() - idle <= 32 * MIB
 
 
+@pytest.mark.long
 def test_each_route_of_a_shared_source_is_charged_its_copy(bus, held_api, start):
     """Routes that lack the memory get the event through their backlog queues."""
     bridge = start(48, **{f'shop{i or ""}': {'from': {'queue': 'shop'}, 'to': SET} for i in range(12)})
@@ -180,6 +185,7 @@ def test_each_route_of_a_shared_source_is_charged_its_copy(bus, held_api, start)
     assert bridge.rss_bytes(at_most=True) - idle <= 48 * MIB
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('mem_max, count, size, to', [(32, 40, 900 * KIB, SET), (128, 300, 50 * KIB, {})], ids=['memory', 'count'])
 def test_a_shared_source_drains_within_mem_max_during_an_alarm(broker, bus, held_api, start, mem_max, count, size, to):
     """RabbitMQ announces an alarm only to a connection that has published. A copy that is sent before the announcement waits for the alarm's end."""
@@ -220,6 +226,7 @@ def test_a_shared_source_keeps_draining_if_an_alarm_begins_while_copies_wait(bro
     assert len(held_api.accepted) == 4 * count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('body', [gzip.compress(b'x' * 16 * MIB), gzip.compress(b'x' * 10 * MIB)[:-4]], ids=['too large', 'truncated'])
 def test_an_abandoned_decompression_keeps_no_memory(bus, held_api, start, body):
     bridge = start(32, exports={'concurrency': 12})
@@ -229,6 +236,7 @@ def test_an_abandoned_decompression_keeps_no_memory(bus, held_api, start, body):
     assert bridge.rss_bytes(at_most=True) - idle <= 32 * MIB
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('settings, headers', [({'concurrency': 400}, {}), ({'concurrency': 400}, {'x-celadon-not-before': 0}), (BLOCKING, {})],
                          ids=['unordered', 'parked', 'ordered'])
 def test_large_headers_are_charged(bus, held_api, start, settings, headers):
@@ -258,6 +266,7 @@ def rpc_route(url):
     return {'from': {'rpc': {'topic': 'compute', 'server': 'one', 'exchange': 'x'}}, 'to': {'url': url}}
 
 
+@pytest.mark.long
 def test_an_rpc_route_reports_a_lack_of_memory(held_api, start, caller):
     bridge = start(16, rpc=rpc_route(held_api.server.url + '/held'))
     assert not is_waiting(bridge, 'rpc')
@@ -269,6 +278,7 @@ def test_an_rpc_route_reports_a_lack_of_memory(held_api, start, caller):
     poll(lambda: len(held_api.accepted) == 8 and not is_waiting(bridge, 'rpc'), 'all casts')
 
 
+@pytest.mark.long
 def test_two_full_routes_leave_memory_for_the_largest_rpc_request(bus, held_api, start, caller):
     bridge = start(32, first=BLOCKING, second=BLOCKING, rpc=rpc_route(held_api.server.url + '/free'))
     idle = bridge.rss_bytes()
@@ -302,6 +312,7 @@ def test_the_reserve_holds_first_events_responses_and_dead_letters_together(bus,
     assert bridge.rss_bytes(at_most=True) - idle <= 128 * MIB
 
 
+@pytest.mark.long
 def test_memory_that_small_events_have_freed_does_not_add_to_large_events(bus, held_api, start):
     """The last small event stays, so malloc cannot shrink its heap."""
     bridge = start(48, small=BLOCKING, large=BLOCKING, last={})
@@ -333,6 +344,7 @@ def test_mixed_sizes_on_several_routes_stay_within_mem_max(bus, held_api, start,
     assert bridge.rss_bytes(at_most=True) - idle <= 128 * MIB
 
 
+@pytest.mark.long
 def test_a_route_that_is_full_of_large_events_leaves_another_route_its_concurrency_and_its_largest_event(bus, held_api, start):
     """The JSON event returns from a delay queue."""
     bridge = start(128, dead=BLOCKING, healthy={'concurrency': 16}, large={'hold_max': '100ms', 'backoff': {'base': '1s'}},
@@ -349,6 +361,7 @@ def test_a_route_that_is_full_of_large_events_leaves_another_route_its_concurren
     poll(lambda: len(held_api.held) == 1 + 16, '16 requests in flight')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('to', [SET, {'transform': {'jq': '{account}'}}], ids=['transform', 'jq'])
 def test_two_full_routes_leave_memory_for_a_large_event_with_two_copies(bus, held_api, start, to):
     """A copy is charged before it is made. jq's result is small, because printing 8 MiB can exceed jq's limit of CPU time."""

@@ -29,6 +29,7 @@ def check_rules(folder, rule_files, interval, tests):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.long
 def test_each_alert_fires_for_its_fault_and_for_nothing_else(tmp_path):
     """alert_cases.yaml has short names for series. In every case each alert is checked: those that it does not list must be silent."""
     cases = yaml.load(pathlib.Path(__file__).with_name('alert_cases.yaml').read_text(), yaml.BaseLoader)  # 0x30 is not a number

@@ -60,6 +60,7 @@ def test_a_moved_dead_letter_goes_only_to_the_route_that_failed(bus, api, start_
     assert {request.key for request in api.requests.items()} == {'id-1'}
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('routes', ['abc', 'a'])
 def test_a_moved_unmatched_dead_letter_is_offered_to_all_routes_and_is_never_deleted(bus, api, start_bridge, routes):

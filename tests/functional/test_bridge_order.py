@@ -63,6 +63,7 @@ def test_each_keys_events_come_in_the_queues_order_whatever_fails(bus, api, star
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_key_that_is_blocked_stops_no_other_and_gives_way_in_the_end(bus, api, start_bridge):
     """More events of one key than are sent at once wait behind one that fails; another key goes on meanwhile."""
@@ -85,6 +86,7 @@ def test_a_key_that_is_blocked_stops_no_other_and_gives_way_in_the_end(bus, api,
     assert_in_order(api.answered.items())
 
 
+@pytest.mark.long
 def test_the_next_of_several_bridges_begins_where_the_one_before_it_ended(bus, api, start_bridge):
     """Of a single active consumer, a quorum queue turns to the next one as soon as the first no longer consumes."""
     down = [True]
@@ -113,6 +115,7 @@ def test_who_can_keep_others_from_breaking_an_order_is_told(tmp_path, api, start
     assert 'name a new queue and set "single_active_consumer: true" in its binding; follow "Adding a single active consumer"' in hint
 
 
+@pytest.mark.long
 def test_an_event_can_stop_its_route(bus, api, start_bridge):
     """With on_block stop, nothing is given up and nothing more is taken until it is through. The event of another key shows whose fault it is."""
     down = [True]
@@ -132,6 +135,7 @@ def test_an_event_can_stop_its_route(bus, api, start_bridge):
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 def test_a_bridge_that_was_frozen_sends_nothing_that_the_other_one_was_given(bus, api, start_bridge):
     """The API answers what was under way, but its bridge stands still until RabbitMQ has given its events to the next one. Then it goes on,
     with answers, retries that are due and deliveries in its socket."""
@@ -168,6 +172,7 @@ KEPT = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', KEPT)
 def test_events_in_hand_are_sent_without_their_connection_only_if_nobody_else_gets_them(restartable_broker, api, start_bridge, kind):
     """The first event of a key is under way when the broker stops, and the others wait behind it. Those that the broker has again when it is
@@ -225,6 +230,7 @@ def test_the_log_says_when_a_blocked_key_stalls_the_route(bus, api, start_bridge
     assert 'order_key=bad' in bridge.wait_log('BRIDGE-ORDER-STALLED').text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('limit, dead', [(4, 6), ('none', 0)])
 def test_events_near_the_delivery_limit_are_dead_lettered_in_order_during_an_outage(bus, api, start_bridge, limit, dead):
     """A closed connection counts as a delivery, as consumer_timeout does."""
@@ -250,6 +256,7 @@ def test_events_near_the_delivery_limit_are_dead_lettered_in_order_during_an_out
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 @pytest.mark.parametrize('end', ['drain expires', 'healthy', 'pause', 'connection lost', 'stop'])
 def test_events_on_their_last_delivery_are_sent_or_dead_lettered_in_order(bus, api, start_bridge, end):
@@ -290,6 +297,7 @@ def test_events_on_their_last_delivery_are_sent_or_dead_lettered_in_order(bus, a
     assert bus.queue('orders').ready == bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 def test_notifications_that_keep_their_handlers_through_reconnects_see_the_delivery_limit(bus, api, start_bridge):
     api.respond = lambda request: 503
     url = bus.url(rabbit_quorum_queue='true', rabbit_quorum_delivery_limit='4')
@@ -308,6 +316,7 @@ def test_notifications_that_keep_their_handlers_through_reconnects_see_the_deliv
     assert [payload(letter)['number'] for letter in bus.take(DEAD, 4) if payload(letter)['key'] == 'one'] == [0, 1, 2]
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_a_reconnect_to_an_unavailable_quorum_queue_keeps_the_order(restartable_broker, bus, api, start_bridge):
     """After a refused consume, the bridge first consumes on a trial connection, which requeues its events."""
@@ -340,6 +349,7 @@ def test_a_reload_warns_if_it_lowers_the_prefetch_count(bus, api, start_bridge):
     assert re.findall(r'BRIDGE-ORDER-PREFETCH.* from (\d+) to (\d+)', '\n'.join(map(str, bridge.log.items()))) == [('164', '108'), ('200', '150')]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('prefix', ['', '{json:/payload/table|default:""}/'])
 def test_events_that_lack_a_field_of_the_order_key_are_logged_and_counted(bus, api, start_bridge, prefix):
     changes = route(api.url, order='key', order_key=prefix + '{json:/payload/after/id|or:json:/payload/before/id}')
@@ -352,6 +362,7 @@ def test_events_that_lack_a_field_of_the_order_key_are_logged_and_counted(bus, a
     assert [line.text.split()[1] for line in bridge.lines('BRIDGE-ORDER-KEY-MISSING')] == ['events=1', 'events=2', 'events=4']
 
 
+@pytest.mark.long
 def test_a_route_knows_that_a_url_option_makes_its_new_queue_a_quorum_queue(bus, api, start_bridge):
     """The type decides what the route does at mem_max. Without delivery_limit: none, it warns only of a quorum queue."""
     warned = threading.Event()

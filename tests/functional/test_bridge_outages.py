@@ -39,6 +39,7 @@ def test_an_api_that_is_down_at_the_start_is_waited_for(bus, api, start_bridge):
     bridge.wait_log('BRIDGE-ROUTE-RECOVERED')
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_broker_that_is_down_at_the_start_is_waited_for(restartable_broker, api, start_bridge):
     """Neither a broker nor an API that is down keeps the bridge from starting."""
@@ -61,6 +62,7 @@ def test_a_broker_that_is_down_at_the_start_is_waited_for(restartable_broker, ap
     assert bus.queue('celadon')[:3] == (0, 0, 0)
 
 
+@pytest.mark.long
 def test_a_bridge_that_starts_during_an_alarm_empties_the_queues(bus, api, start_bridge):
     """They may be why there is an alarm. RabbitMQ takes one message more from a connection, and then none."""
     config = bridge_config(bus.url(), *(route(f'{api.url}/{name}', name, pool=name) for name in 'abc'))

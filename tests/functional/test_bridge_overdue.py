@@ -48,6 +48,7 @@ def findings(bridge, *arguments):
     return ' '.join(str(json.loads(line)) for line in done.stdout.splitlines())
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.brokers
 @pytest.mark.sanitized
@@ -67,6 +68,7 @@ def test_events_of_a_deleted_queue_are_overdue_until_it_exists_again(bus, api, s
     assert bus.queue(DUE).ready == bus.queue(OVERDUE).ready == 0
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_a_missing_backlog_queue_is_declared_for_its_delayed_events(bus, api, start_bridge):
@@ -77,6 +79,7 @@ def test_a_missing_backlog_queue_is_declared_for_its_delayed_events(bus, api, st
     assert len(api.requests) == STRANDED
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_events_of_a_full_queue_return_when_it_has_room(bus, api, start_bridge):
     bridge = start_bridge(config(bus, api, 'live')).ready()
@@ -149,6 +152,7 @@ def test_an_interrupted_declaration_of_the_due_queue_is_repeated(bus, api, start
         check_that_a_retry_arrives(bus, api)
 
 
+@pytest.mark.long
 def test_an_event_that_a_shovel_has_moved_still_finds_its_source_queue(bus, api, start_bridge):
     """A shovel replaces the routing key. A message without any source queue must not go round for ever."""
     bridge = start_bridge(config(bus, api, 'live')).ready()

@@ -62,6 +62,7 @@ def test_the_page_follows_a_bridge_and_takes_text_for_text(bus, api, start_bridg
     browser.wait_for('no response')
 
 
+@pytest.mark.long
 def test_a_failing_event_has_one_row_with_its_state_and_commands_for_the_shell(tmp_path, bus, api, start_bridge, browser):
     rejected = "-it's  $(false) <b>"
     api.respond = lambda request: 422 if request.key == rejected else 500
@@ -107,6 +108,7 @@ def test_the_time_between_probes_of_a_quiet_route_grows_with_the_backoff(tmp_pat
         (limit['name'], limit['key']) == ('probe', 'backoff') and limit['value'] > 0.5 for limit in response.json()['limits']))
 
 
+@pytest.mark.long
 def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path, api, start_bridge, browser):
     bus = FileBus(tmp_path / 'bus.db')
     api.respond = lambda request: 500 if request.path == '/tenants' else 200
@@ -133,6 +135,7 @@ def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path
     assert browser.run('return document.title') == 'Celadon bridge'
 
 
+@pytest.mark.long
 def test_both_views_show_dropped_and_refused_requests_a_failing_route_and_keys_in_reading_order(tmp_path, api, ask, browser):
     api.respond = lambda request: 500
     hooks = {'name': 'hooks', 'from': {'http': {'path': '/hooks', 'split': True}}, 'match': ['json:/key exists'], 'on_unmatched': 'ack',
@@ -163,6 +166,7 @@ def test_both_views_show_dropped_and_refused_requests_a_failing_route_and_keys_i
     browser.screenshot(tmp_path / 'page.png')
 
 
+@pytest.mark.long
 def test_in_a_window_of_1280_pixels_no_table_is_cut_off_and_a_time_takes_one_line(tmp_path, start_bridge, browser):
     bus = FileBus(tmp_path / 'bus.db')
     names = 'orders', 'instances-of-the-first-region'
@@ -180,6 +184,7 @@ def test_in_a_window_of_1280_pixels_no_table_is_cut_off_and_a_time_takes_one_lin
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_it_looks_as_the_readme_shows_it(tmp_path, api, start_bridge, browser):
     """Its picture is docs/page.png if CELADON_PICTURE names that file. Then there are more events, so that the curves have a shape."""
     picture = os.environ.get('CELADON_PICTURE')
@@ -206,6 +211,7 @@ def test_it_looks_as_the_readme_shows_it(tmp_path, api, start_bridge, browser):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_those_who_need_attention_come_first_among_many(tmp_path, start_bridge, browser):
     source = {'exchange': 'events', 'declare_exchange': True}
     routes = [route('http://127.0.0.1:1/', f'customer-{number:03}', match=None, dead_letter={'queue': 'dead'},

@@ -60,6 +60,7 @@ def test_attempts_are_counted_across_parks_and_the_dead_letter_says_where_it_cam
     assert not {'x-death', 'CC', 'x-celadon-not-before', 'x-celadon-counted', 'x-celadon-priority'} & dead.headers.keys()
 
 
+@pytest.mark.long
 @on_all_buses
 @pytest.mark.sanitized
 def test_a_wait_that_is_longer_than_its_rung_goes_on_in_the_next_one(bus, api, start_bridge):
@@ -75,6 +76,7 @@ def test_a_wait_that_is_longer_than_its_rung_goes_on_in_the_next_one(bus, api, s
     assert bridge.times_parked() >= 3  # 1 s, 1 s and the rest
 
 
+@pytest.mark.long
 @on_all_buses
 def test_one_bad_event_leaves_its_place_to_others(bus, api, start_bridge):
     """An event that waits is not in the way, even where one goes at a time."""
@@ -113,6 +115,7 @@ def test_an_event_is_acked_only_when_its_parked_copy_is_confirmed(bus, api, star
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_rung_that_was_deleted_is_declared_again(bus, api, start_bridge):
     """What would have vanished comes back to the bridge, which makes a place for it, although a shorter rung has other settings now."""
@@ -141,6 +144,7 @@ def test_what_the_bridge_declares_is_durable_and_bounded_in_time(bus, api, start
     assert all(bus.queue(name).durable for name in (QUICK, SLOW, LONG))
 
 
+@pytest.mark.long
 def test_a_parked_event_is_not_taken_for_a_copy_when_its_connection_is_lost(bus, api, start_bridge):
     """What was parked comes back, perhaps even redelivered, and is not what was handled already."""
     gate = api.hold()
@@ -158,6 +162,7 @@ def test_a_parked_event_is_not_taken_for_a_copy_when_its_connection_is_lost(bus,
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_parked_events_outlive_their_broker(restartable_broker, api, start_bridge):
     """What is parked is in durable queues, and finds back when the queue that it came from is there again."""
     broker = restartable_broker
@@ -174,6 +179,7 @@ def test_parked_events_outlive_their_broker(restartable_broker, api, start_bridg
     assert bridge.drain() == 0  # a second copy may still be parked: of what was, when its acknowledgement was lost
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('hold_max', ['0s', '10s'])
 def test_an_event_that_is_tried_again_is_given_back_to_no_queue(bus, api, start_bridge, hold_max):
     """A quorum queue drops what was given back too often; here once is too often, and five attempts are made."""
@@ -189,6 +195,7 @@ def test_an_event_that_is_tried_again_is_given_back_to_no_queue(bus, api, start_
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_a_policy_with_message_ttl_makes_no_wait_shorter(bus, api, start_bridge):
     """RabbitMQ takes the smaller of both, whatever the queue's own argument says."""
     answers = [(500, {'Retry-After': '8'}), 200]
@@ -202,6 +209,7 @@ def test_a_policy_with_message_ttl_makes_no_wait_shorter(bus, api, start_bridge)
     assert 'celadon doctor' in bridge.lines('BRIDGE-PARK-SHORT')[0].text
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_a_policy_that_deletes_dead_letters_is_told_once_before_there_are_any(bus, api, start_bridge):
     """As OpenStack's installers set one for all queues, with two minutes."""
@@ -218,6 +226,7 @@ def test_a_policy_that_deletes_dead_letters_is_told_once_before_there_are_any(bu
     poll(lambda: not [name for name in bus.queues() if name.startswith('celadon.try.')], 'the end of what was tried')
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_a_delivery_limit_makes_no_wait_shorter(bus, api, start_bridge):
     """RabbitMQ 4.0 to 4.2 lets an event go whose rung bridges have used 20 times; here once is enough."""

@@ -72,6 +72,7 @@ def test_a_pause_holds_for_a_standby_and_keeps_the_order(bus, api, start_bridge)
     poll(lambda: delivered(api) == list(range(30)), 'all events in order')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('both', [False, True])
 def test_a_shared_source_fills_the_backlog_queue_of_a_paused_route(bus, api, start_bridge, both):
     source = {'binding': {'exchange': 'amq.topic', 'queue': 'q'}}
@@ -84,6 +85,7 @@ def test_a_shared_source_fills_the_backlog_queue_of_a_paused_route(bus, api, sta
     poll(lambda: sorted(delivered(api)) == sorted(delivered(api, 'b')) == list(range(10)), 'all events on both routes')
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 @pytest.mark.parametrize('settings', [{'auto_delete': True}, {'auto_delete': True, 'durable': False}, {'arguments': {'x-expires': 600000}},
                                       {'arguments': {'x-expires': 600000, 'x-queue-type': 'quorum', 'x-single-active-consumer': True}}])

@@ -85,6 +85,7 @@ def test_retries_dead_letters_and_commands_work_without_one_denial(bus, api, sta
     assert f"refused for user '{site.user}'" not in bus.broker.log()
 
 
+@pytest.mark.long
 def test_nothing_is_declared_even_with_all_permissions(bus, api, start_bridge):
     site = Site(bus, api, is_administrator=True, isolation_key='{json:/message_id}', dead_letter={'copy': 'alerts'})
     before = declared(bus)

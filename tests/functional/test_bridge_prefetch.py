@@ -112,6 +112,7 @@ def test_other_keys_pass_4900_waiting_events_of_2_kib_also_after_a_reconnect(bus
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 @pytest.mark.parametrize('count, mib, bridges_n', [(150, 16, 2), pytest.param(5000, 256, 1, marks=pytest.mark.long)])
 def test_a_backlog_beyond_mem_max_reaches_a_healthy_api_in_order(bus, ledger, start_bridge, count, mib, bridges_n):
@@ -182,6 +183,7 @@ def test_the_documented_way_to_a_higher_count_keeps_the_order(bus, ledger, start
     ledger.assert_complete_and_in_order()
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_hundreds_of_keys_outlast_an_outage_and_a_restart(bus, ledger, start_bridge):
     """More keys than may contend for a first attempt."""
@@ -198,6 +200,7 @@ def test_hundreds_of_keys_outlast_an_outage_and_a_restart(bus, ledger, start_bri
     ledger.assert_complete_and_in_order()
 
 
+@pytest.mark.long
 def test_a_higher_count_in_the_url_alone_is_reported_and_its_events_are_counted(bus, ledger, start_bridge, tmp_path):
     declare(bus, {})
     ledger.failing = {0}
@@ -210,6 +213,7 @@ def test_a_higher_count_in_the_url_alone_is_reported_and_its_events_are_counted(
     assert '"prefetch: 250"' in run_program('bridge', 'check', str(tmp_path / 'bridge.yaml')).stdout
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_blocked_transient_events_gain_no_duplicates_from_reconnects(bus, ledger, start_bridge):
     declare(bus, {})

@@ -34,6 +34,7 @@ def test_an_event_that_expires_during_an_outage_is_dead_lettered_and_others_are_
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('on_expired', [None, 'discard'])
 def test_an_expired_event_is_delivered_unless_the_route_says_otherwise(bus, api, start_bridge, on_expired):
     answers = [204, (429, {'Retry-After': '2'})]

@@ -137,6 +137,7 @@ def test_a_file_that_cannot_be_used_changes_nothing(bus, api, start_bridge, case
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('bus', ['file'], indirect=True)
 def test_a_configuration_that_came_before_its_secret_waits_for_it(bus, api, start_bridge, tmp_path):
     secret = tmp_path / 'token'
@@ -162,6 +163,7 @@ def test_a_configuration_that_came_before_its_secret_waits_for_it(bus, api, star
     assert len(bridge.lines('BRIDGE-RELOAD-FAILED')) == len(bridge.lines('BRIDGE-RELOAD-INVALID')) == 1
 
 
+@pytest.mark.long
 def test_a_route_that_the_broker_refuses_waits_and_all_others_go_on(bus, api, start_bridge):
     new, changed = route(api.url, 'new', match=None, **{'from': {'queue': 'theirs'}}), {'from': {'queue': 'gone'}}
     bridge = start_bridge(bridge_config(bus.url(), route(f'{api.url}/a'), route(f'{api.url}/b', 'second', pool='second'))).ready()
@@ -182,6 +184,7 @@ def test_a_route_that_the_broker_refuses_waits_and_all_others_go_on(bus, api, st
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_route_whose_queue_would_lose_dead_letters_waits(bus, api, start_bridge):
     with bus.channel() as channel:
         channel.queue_declare('graves', durable=True, auto_delete=True)
@@ -194,6 +197,7 @@ def test_a_route_whose_queue_would_lose_dead_letters_waits(bus, api, start_bridg
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_configuration_whose_routes_are_all_refused_waits_and_changes_nothing(bus, api, start_bridge, tmp_path):
     admin = {'listen': f'unix:{tmp_path}/admin'}
     bridge = start_bridge(bridge_config(bus.url(), route(f'{api.url}/a'), admin=admin)).ready()
@@ -209,6 +213,7 @@ def test_a_configuration_whose_routes_are_all_refused_waits_and_changes_nothing(
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('bus', ['file'], indirect=True)
 def test_who_changes_a_file_that_waits_has_time_to_finish_it(bus, api, start_bridge):
     config = bridge_config(bus.url(), route(f'{api.url}/a'), admin={'listen': '127.0.0.1:0'})

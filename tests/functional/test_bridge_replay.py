@@ -70,6 +70,7 @@ def test_what_is_replayed_is_delivered_as_the_event_that_it_was(bus, api, start_
     assert totals(before)['replayed'] == 0
 
 
+@pytest.mark.long
 def test_routes_without_dead_letters_take_no_time(bus, api, start_bridge):
     """To wait for the letters of an empty queue takes two seconds, which would be an hour for thousands of routes."""
     api.respond = lambda request: 400
@@ -85,6 +86,7 @@ def test_routes_without_dead_letters_take_no_time(bus, api, start_bridge):
     assert time.monotonic() - begun < 20
 
 
+@pytest.mark.long
 def test_a_queue_that_has_no_leader_for_a_moment_is_not_taken_for_empty(bus, bury):
     """RabbitMQ says so of a quorum queue that does not answer."""
     with bus.channel() as channel:
@@ -98,6 +100,7 @@ def test_a_queue_that_has_no_leader_for_a_moment_is_not_taken_for_empty(bus, bur
     assert run.communicate(timeout=PATIENCE_S)[0].startswith('1 replayed')
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_replayed_event_has_its_own_headers_and_how_often_it_was_replayed(bus, api, bury):
     bridge = bury(1)
@@ -110,6 +113,7 @@ def test_a_replayed_event_has_its_own_headers_and_how_often_it_was_replayed(bus,
     assert (event.body, event.properties['correlation_id'], event.properties['delivery_mode']) == (notification(0), 'c', 2)
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_a_dry_run_tells_and_changes_nothing(bus, api, bury):
@@ -127,6 +131,7 @@ def test_a_dry_run_tells_and_changes_nothing(bus, api, bury):
     assert not any('x-celadon-replays' in letter.headers for letter in letters)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_what_is_not_asked_for_stays(bus, api, bury):
     bridge = bury([400, 422, 400, 500])
@@ -168,6 +173,7 @@ def test_letters_of_any_size_are_replayed_in_little_memory(bus, bury):
     assert bus.queue('celadon').ready == 150 and bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 def test_a_letter_whose_queue_is_gone_stays_and_the_others_go(bus, api, bury):
     """Mandatory and confirmed, and only then acknowledged."""
     bridge = bury(2)
@@ -181,6 +187,7 @@ def test_a_letter_whose_queue_is_gone_stays_and_the_others_go(bus, api, bury):
     assert [letter.body for letter in bus.take(DEAD)] == [first.body]
 
 
+@pytest.mark.long
 def test_it_stops_when_what_it_replays_comes_back(bus, api, start_bridge, bury):
     """An API that is still ill does not get all of them, and none is lost."""
     bury(200)
@@ -201,6 +208,7 @@ def start(bridge, *arguments):
                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
+@pytest.mark.long
 def test_kill_9_in_the_middle_loses_nothing(bus, api, bury, note):
     """Each letter is in its dead-letter queue until the event is safe in its own; one may be in both."""
     bridge = bury(200)
@@ -219,6 +227,7 @@ def test_kill_9_in_the_middle_loses_nothing(bus, api, bury, note):
     note(f'5 times kill -9, 200 letters, {events.total() - 200} replayed twice')
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_lost_connection_ends_it_and_loses_nothing(bus, api, bury):
     bridge = bury(100)
@@ -234,6 +243,7 @@ def test_a_lost_connection_ends_it_and_loses_nothing(bus, api, bury):
     assert bus.queue(DEAD)[:2] == (0, 0)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_request_to_stop_ends_it_between_two_letters(bus, api, bury):
     bridge = bury(100)
@@ -250,6 +260,7 @@ def test_a_request_to_stop_ends_it_between_two_letters(bus, api, bury):
     assert bus.queue(DEAD)[:2] == (100 - said['replayed'], 0)
 
 
+@pytest.mark.long
 def test_a_request_to_stop_waits_for_the_letter_at_hand(bus, bury):
     """While RabbitMQ does not answer, nobody knows whether it has the event; to leave then would have it delivered twice."""
     bridge = bury(200)

@@ -44,6 +44,7 @@ def test_only_successful_responses_are_stored_and_calls_get_their_reply(bus, api
     assert [bus.queue(name)[:2] for name in ('jobs', 'results', DEAD)] == [(0, 0)] * 3
 
 
+@pytest.mark.long
 def test_a_timeout_is_retried_for_an_event_but_not_for_a_call(bus, api, start):
     bus.bind_queue('back', durable=True)
     gate = api.hold()
@@ -59,6 +60,7 @@ def test_a_timeout_is_retried_for_an_event_but_not_for_a_call(bus, api, start):
     assert [request.key for request in api.requests.items()].count('call') == 1
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_an_event_stays_in_its_queue_while_its_response_cannot_be_stored(bus, api, start):
     bridge = start()

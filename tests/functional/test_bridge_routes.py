@@ -49,6 +49,7 @@ def route_of(number: int, source: dict[str, Any]) -> dict[str, Any]:
     return {'name': f'customer-{number}', 'from': source, 'to': {'url': 'http://127.0.0.1:9'}}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('bus', ['file'], indirect=True)
 def test_thousands_of_changes_that_are_refused_take_no_longer_than_a_start(bus: Any, start_bridge: Any) -> None:
     def configure_all(refused: int) -> str:

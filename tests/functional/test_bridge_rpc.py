@@ -85,6 +85,7 @@ def test_a_2xx_that_breaks_off_is_a_failure_for_its_caller(bus, start_bridge, ca
         assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_parked_cast_may_come_back_before_its_confirm(bus, api, start_bridge, caller):
     """On a busy machine the bridge may read first that a copy is back, and then that it is there. It is no duplicate for that."""
     answers = iter([500, 200])
@@ -101,6 +102,7 @@ def test_a_parked_cast_may_come_back_before_its_confirm(bus, api, start_bridge, 
     assert bus.queue('compute')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_a_call_is_made_again_only_where_the_api_has_not_acted(bus, api, start_bridge, caller):
     busy = iter([503, 425, 200])
     api.respond = lambda request: next(busy) if request.path.endswith('busy') else 502
@@ -112,6 +114,7 @@ def test_a_call_is_made_again_only_where_the_api_has_not_acted(bus, api, start_b
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_call_ends_with_its_caller_and_a_monitored_one_may_last(bus, api, start_bridge, caller):
     gate = api.hold()
     bridge = start_bridge(bridge_config(bus.url(), rpc(api, to={'url': api.url, 'timeout': '1s'}))).ready()
@@ -178,6 +181,7 @@ def test_after_a_crash_a_call_that_was_not_answered_is_made_again_if_the_route_s
     assert second.drain() == 0
 
 
+@pytest.mark.long
 def test_a_reload_changes_a_server_while_a_call_is_under_way_and_loses_none(bus, api, start_bridge, caller):
     gate = api.hold()
     bridge = start_bridge(bridge_config(bus.url(), rpc(api, api.url + '/old'))).ready()
@@ -204,6 +208,7 @@ def test_a_reload_changes_a_server_while_a_call_is_under_way_and_loses_none(bus,
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_route_that_sends_nothing_takes_no_requests_and_is_ready_only_while_it_consumes(bus, api, start_bridge, caller):
     """While it is paused, or its breaker is open, calls end with their callers, and casts wait."""
     bridge = start_bridge(bridge_config(bus.url(), rpc(api, hold_max='10m', breaker={'open': '5m', 'cap': '5m'}),
@@ -299,6 +304,7 @@ def test_an_amqp_client_gets_a_refusal_in_a_200_as_it_is(bus, api, start_bridge)
     assert bus.queue('celadon.dead.instances')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_an_amqp_client_is_told_that_there_is_no_answer(bus, api, replying):
     api.stop()
     reply, = ask(bus, b'one', expiration='2000')
@@ -307,6 +313,7 @@ def test_an_amqp_client_is_told_that_there_is_no_answer(bus, api, replying):
     assert bus.queue('jobs')[:2] == (0, 0) and bus.queue(DEAD)[:2] == (0, 0)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_stop_between_the_first_queue_of_a_server_and_its_next_gives_a_cast_back(bus, api, start_bridge):
     bus.bind_queue('compute', exchange=EXCHANGE, keys=['compute'])

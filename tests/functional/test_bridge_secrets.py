@@ -38,6 +38,7 @@ def answer(request):
     return 301, {'Location': f'https://127.0.0.2{request.path}'}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('place', ['in the file', 'elsewhere'])
 def test_nobody_is_shown_the_path_of_an_apis_url(bus, api, start_bridge, tmp_path, place):
     """A literal URL appears only in a dead letter's x-celadon-url, and in the request that `explain` prints."""
@@ -94,6 +95,7 @@ def test_credentials_that_the_api_echoes_reach_no_dead_letter_and_no_log(bus, st
     assert 's3cr3t' not in f'{headers} {body} {failures} {bridge.log.items()}'
 
 
+@pytest.mark.long
 def test_the_management_api_gets_the_credentials_of_the_first_host_as_the_broker_does(broker, bus):
     """Also where a % stands for itself."""
     user = bus.add_user(['.*'] * 3)

@@ -70,6 +70,7 @@ def test_a_route_whose_api_fails_holds_up_nobody_and_catches_up(bus, api, start_
         name: sorted(keys(*range(50))) for name in ('good', 'bad')}
 
 
+@pytest.mark.long
 @on_both_buses
 def test_a_slow_api_has_some_in_hand_and_the_others_go_on_without_it(bus, api, start_bridge, share):
     count, goes = 600, threading.Event()  # more than half of what is in hand at once
@@ -86,6 +87,7 @@ def test_a_slow_api_has_some_in_hand_and_the_others_go_on_without_it(bus, api, s
     assert {name: len(set(found)) for name, found in by_route(api).items()} == {'quick': count, 'slow': count}
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_what_one_route_gives_up_the_other_has_and_a_replay_is_for_the_first_alone(bus, api, start_bridge, share):
@@ -130,6 +132,7 @@ def test_a_bridge_that_is_killed_between_two_answers_delivers_to_both(bus, api, 
     assert not any(left(bus, 'celadon', OWN + 'first', OWN + 'second'))
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_an_event_that_one_route_gives_back_at_a_stop_is_no_new_one_to_its_api(bus, api, start_bridge, share):
@@ -153,6 +156,7 @@ def test_an_event_that_one_route_gives_back_at_a_stop_is_no_new_one_to_its_api(b
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_routes_come_and_go_while_events_flow(bus, api, start_bridge, share):
@@ -178,6 +182,7 @@ def test_routes_come_and_go_while_events_flow(bus, api, start_bridge, share):
     assert not any(left(bus, 'celadon', OWN + 'a'))  # those that were removed may have left something
 
 
+@pytest.mark.long
 @on_both_buses
 def test_events_stay_where_they_are_while_no_route_can_send(bus, api, start_bridge, share):
     """One copy of each, and none for each route."""
@@ -198,6 +203,7 @@ def test_events_stay_where_they_are_while_no_route_can_send(bus, api, start_brid
     assert left(bus, 'celadon', OWN + 'a', OWN + 'b') == [0, 0, 0]
 
 
+@pytest.mark.long
 @on_both_buses
 def test_an_event_that_waited_for_a_route_with_another_name_is_a_dead_letter_that_says_so(bus, api, start_bridge, share):
     api.respond = lambda request: 400
@@ -217,6 +223,7 @@ def test_an_event_that_waited_for_a_route_with_another_name_is_a_dead_letter_tha
     assert len(api.requests) == 2
 
 
+@pytest.mark.long
 @on_both_buses
 def test_what_a_route_has_parked_stays_its_own_when_it_begins_and_ceases_to_share(bus, api, start_bridge, share):
     api.respond = lambda request: 503
@@ -243,6 +250,7 @@ def test_what_a_route_has_parked_stays_its_own_when_it_begins_and_ceases_to_shar
     assert not any(left(bus, 'celadon', OWN + 'a'))
 
 
+@pytest.mark.long
 @on_both_buses
 def test_what_waits_for_a_route_that_is_removed_waits_until_it_is_back(bus, api, start_bridge, share):
     api.respond = lambda request: 200 if request.path == '/a' else 503
@@ -311,6 +319,7 @@ def test_a_check_looks_at_a_source_once(bus, api, tmp_path):
     assert [f'"celadon.dead.{name}" does not exist yet' in out for name in 'abc'] == [True] * 3
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('data, dead_letters', [([[1]] * 30_000, 2), ('x' * 1_500_000, 1)], ids=['conditions', 'event'])
 def test_a_replay_reaches_every_route_that_could_not_read_the_event(bus, api, start_bridge, share, data, dead_letters):

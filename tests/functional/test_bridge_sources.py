@@ -94,6 +94,7 @@ def test_json_is_read_however_it_is_labelled_and_what_cannot_be_read_is_no_misma
     assert 'events that do not match this route are deleted from queue "jobs"' in run_program('bridge', 'check', bridge.config_path).stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('source, what', [({'queue': 'orders'}, 'queue "orders"'),
                                           ({'binding': {'exchange': 'shop', 'queue': 'orders'}}, 'exchange "shop"')])
 def test_the_only_route_waits_for_what_nobody_has_declared_yet(bus, api, start_bridge, source, what):
@@ -130,6 +131,7 @@ def test_a_binding_has_a_durable_queue_for_its_keys(bus, api, start_bridge):
     declare(bus, 'mine', **{'x-queue-type': 'quorum', 'x-delivery-limit': 10 ** 9})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', ['direct', 'topic', 'fanout'])
 def test_a_binding_can_have_the_empty_key(bus, api, start_bridge, kind):
     source = {'binding': {'exchange': f'amq.{kind}', 'keys': [''], 'queue': 'mine'}}
@@ -149,6 +151,7 @@ def test_a_binding_key_cannot_be_empty_by_accident(tmp_path, api):
         assert done.returncode == 78 and error in done.stdout + done.stderr
 
 
+@pytest.mark.long
 def test_a_queue_that_is_deleted_and_made_again_is_consumed_again(bus, api, start_bridge):
     """The bridge waits for a queue that is somebody else's; it neither ends nor makes it."""
     declare(bus, 'jobs')
@@ -197,6 +200,7 @@ def test_the_rights_that_are_documented_suffice(bus, api, start_bridge):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_routes_from_http_go_on_where_the_user_may_not_park_events(bus, api, ask):
     rights = ('^orders$', '.*', '.*')
     bridge, client = ask(bus.url(user=bus.add_user(rights), password=PASSWORD), ORDERS, route(api.url))

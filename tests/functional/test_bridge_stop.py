@@ -91,6 +91,7 @@ def test_a_second_sigterm_does_not_wait_for_requests_in_flight(bus, api, start_b
     assert bus.queue('celadon.dead.instances').ready == 0
 
 
+@pytest.mark.long
 def test_a_drain_tells_how_far_it_is(bus, api, start_bridge):
     gate = api.hold()
     config = bridge_config(bus.url(), route(api.url), drain='10s')

@@ -122,6 +122,7 @@ def test_a_429_delays_only_its_key_and_blocks_immediately(bus, payments, server,
     assert [request.status for request in server.answered.items()].count(429) == 1
 
 
+@pytest.mark.long
 def test_a_retry_obeys_a_retry_after_beyond_order_block_max(bus, api, start_bridge):
     times = []
     api.respond = lambda request: times.append(time.monotonic()) or (429, {'Retry-After': '1'})
@@ -131,6 +132,7 @@ def test_a_retry_obeys_a_retry_after_beyond_order_block_max(bus, api, start_brid
     assert times[1] - times[0] >= 0.99
 
 
+@pytest.mark.long
 def test_the_views_name_a_healthy_key_that_fills_the_prefetch(bus, payments, server, start_bridge):
     bridge = start_bridge(strict(bus.url(), server.url, prefetch=20), services=False).ready()
     payments.hanging.add('second')
@@ -141,6 +143,7 @@ def test_the_views_name_a_healthy_key_that_fills_the_prefetch(bus, payments, ser
         assert 'order_key=second holds' in run_program(*command, '--admin', admin.address.removeprefix('http://')).stdout
 
 
+@pytest.mark.long
 def test_doctor_and_the_metrics_report_stranded_payments_and_dead_letters(broker, bus, api, start_bridge, tmp_path):
     with bus.channel() as channel:
         channel.queue_declare(DIVERT_QUEUE, durable=True, auto_delete=False)
@@ -193,6 +196,7 @@ def test_the_recipe_of_0_6_becomes_strict_with_a_full_queue_and_standbys_of_both
     assert not first.lines('BRIDGE-ORDER-PREFETCH')
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_an_account_moves_to_its_own_queue_through_a_crash(bus, payments, server, start_bridge):
     config, route = yaml.safe_load(strict(bus.url(), server.url, **QUICK)), big_route(server.url)

@@ -55,6 +55,7 @@ def test_systemd_hears_of_a_route_that_waits_for_its_queue(bus, api, start_bridg
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_broker_that_is_down_does_not_hold_up_the_start(api, start_bridge, told):
     bridge = start_bridge(bridge_config(f'rabbit://127.0.0.1:{process.free_port()}/', route(api.url)), services=False)
     told('STATUS=Waiting for the broker.')

@@ -26,6 +26,7 @@ def connected(bridge, *routes):
     return {value(metrics, 'source_connected', route=route) for route in routes}
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('was_running', [True, False])
 def test_routes_share_one_poller_without_backoff_and_report_until_they_are_bound(bus, api, start_bridge, was_running):

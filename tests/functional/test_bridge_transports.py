@@ -8,6 +8,7 @@ from parts import Admin, Outcome, PythonCaller, bridge_config, check_config, pol
 from parts.proxy import AmqpProxy
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_new_password_is_used_when_the_bridge_connects_again(bus, api, start_bridge, tmp_path):
     """One that cannot be read meanwhile is no password: the old one is sent."""
@@ -80,6 +81,7 @@ def test_each_route_has_the_broker_that_it_names_for_all_its_queues(bus, other_b
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_route_takes_events_from_all_brokers_of_its_transport(bus, other_bus, api, start_bridge):
     """What is parked comes back to where it came from."""
     api.respond = lambda request: 503 if request.headers['x-celadon-attempt'] == '1' else 200
@@ -97,6 +99,7 @@ def test_a_route_takes_events_from_all_brokers_of_its_transport(bus, other_bus, 
         assert vhost.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_calls_are_answered_over_the_broker_that_they_came_from(bus, other_bus, api, start_bridge):
     source = {'rpc': {'topic': 'compute', 'server': 'bridge-1', 'exchange': 'x'}}
     bridge = start_bridge(bridge_config([bus.url(), other_bus.url()], route(api.url, match=None, **{'from': source}))).ready()
@@ -107,6 +110,7 @@ def test_calls_are_answered_over_the_broker_that_they_came_from(bus, other_bus, 
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_broker_that_is_down_stops_no_other(bus, other_bus, api, start_bridge):
     """Neither at the start nor while routes are reloaded nor at the end; and when it comes, so do its events."""
     other_bus.bind_queue('celadon')

@@ -74,6 +74,7 @@ def test_random_bodies_arrive_byte_for_byte_in_both_directions(bus, api, ask, rn
     assert not bridge.lines('BRIDGE-REDACTED')
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 @pytest.mark.parametrize('transform', [None, {'set': {'/all': '{body}'}}, {'drop': ['/event_type', '/method']}, {'jq': '.'}])
 def test_the_original_body_decides_whether_a_plain_message_is_redacted(bus, api, start_bridge, transform):
@@ -108,6 +109,7 @@ def test_a_truncated_envelope_is_redacted(bus, api, start_bridge):
     assert api.requests.wait_for(1)[0].body == envelope[:-3].replace(rb'\"gAAAA\"', b'null')
 
 
+@pytest.mark.long
 def test_a_parked_event_regains_its_priority_in_the_source_queue(bus, api, start_bridge):
     api.respond = gate = Gate()
     declare(bus, **{'x-max-priority': 9})
@@ -125,6 +127,7 @@ def test_a_parked_event_regains_its_priority_in_the_source_queue(bus, api, start
     assert 'expiration' not in first.properties
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_templates_and_dead_letters_have_the_original_x_death_headers_after_parking_and_replay(bus, api, start_bridge):
     api.respond = lambda request: 500
@@ -147,6 +150,7 @@ def test_templates_and_dead_letters_have_the_original_x_death_headers_after_park
     assert not [name for name in letters[b'direct'] if 'death' in name]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('divert_queue, death_queue', [('diverted', 'waiting'), ('expiring', 'expiring')])
 def test_templates_have_the_x_death_headers_of_a_diverted_event(bus, api, start_bridge, divert_queue, death_queue):
     for queue, target in ('waiting', 'orders'), ('expiring', 'diverted'):

@@ -33,6 +33,7 @@ def test_jq_never_gets_large_json_as_a_string(deliver):
     assert [reason for reason, _ in dead] == ['too_large']
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('route', [{}, {'batch': {'count': 2, 'linger': '1ms'}, 'concurrency': 2},
                                    {'to': {'cloudevents': {'mode': 'structured', 'type': 't'}}}], ids=['as_it_is', 'batch', 'cloudevent'])
 def test_large_json_is_sent_as_json_by_a_route_that_reads_no_field(deliver, route):
@@ -42,6 +43,7 @@ def test_large_json_is_sent_as_json_by_a_route_that_reads_no_field(deliver, rout
     assert 'json' in request.headers['content-type']
 
 
+@pytest.mark.long
 def test_a_large_cloudevent_keeps_its_attributes(deliver):
     event = {'data': FILL, 'specversion': '1.0', 'id': '7', 'source': '/shop', 'type': 'paid'}
     (request,), dead = deliver([{'match': {'event_type': 'paid'}}], event, content_type='application/cloudevents+json')
@@ -92,6 +94,7 @@ def test_a_request_is_refused_if_its_match_cannot_be_evaluated(tmp_path, ask):
     assert [message.body for message in bus.take('in')] == [b'urgent']
 
 
+@pytest.mark.long
 def test_a_request_gets_413_only_at_the_memory_limit_of_jq(tmp_path, ask):
     bus = FileBus(tmp_path / 'bus.db')
     route = {'name': 'in', 'from': {'http': '/in'}, 'to': {'queue': 'in', 'transform': {'jq': '.fill[.at] = 1 | [.fill | length]'}}}

@@ -62,6 +62,7 @@ def test_a_route_may_say_otherwise(bus, api, start_bridge):
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_the_log_says_that_it_tries_again_only_where_it_does(bus, api, start_bridge):
     """And once in a while where some events fail and others do not."""
     answers = {'/a': [200, 400] * 5, '/b': [200, 500] * 5}
@@ -91,6 +92,7 @@ def test_what_is_no_notification_becomes_a_dead_letter_and_is_neither_dropped_no
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.long
 def test_a_throttled_event_spends_no_attempts(bus, api, start_bridge):
     """An API that says "slower" may say so more often than an event has attempts."""
     answers = [429, 503, 502, 504, 429, 503] * 2 + [200]
@@ -104,6 +106,7 @@ def test_a_throttled_event_spends_no_attempts(bus, api, start_bridge):
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 def test_a_throttled_event_grows_old(bus, api, start_bridge):
     """Nothing is tried again without a limit of attempts or of age."""
     api.respond = lambda request: 503
@@ -139,6 +142,7 @@ def test_retry_after_is_obeyed(bus, api, start_bridge, headers, seconds):
     assert other.arrived < second.arrived
 
 
+@pytest.mark.long
 def test_a_dead_letter_tells_whether_the_api_may_have_it(bus, api, start_bridge):
     """A request without an answer may have been acted on."""
     gate = api.hold()

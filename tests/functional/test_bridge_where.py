@@ -53,6 +53,7 @@ def test_an_event_is_found_wherever_it_is(bus, api, start):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_without_a_running_bridge_parked_events_and_dead_letters_are_found(bus, api, start):
     answers = {'id-1': 422, 'id-2': 500}
@@ -75,6 +76,7 @@ def test_without_a_running_bridge_parked_events_and_dead_letters_are_found(bus, 
     assert not any(event.headers.get(name) for name in ('x-delivery-count', 'x-acquired-count'))
 
 
+@pytest.mark.long
 def test_what_a_paused_route_has_fetched_is_found_and_says_what_it_waits_for(bus, api, start):
     bridge = start()
     admin = Admin(bridge)
@@ -90,6 +92,7 @@ def test_what_a_paused_route_has_fetched_is_found_and_says_what_it_waits_for(bus
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_what_a_busy_route_has_fetched_waits_for_one_of_its_requests(bus, api, start):
     gate = api.hold()
     bridge = start(concurrency=2)
@@ -125,6 +128,7 @@ def test_a_message_whose_sender_waits_for_a_reply_may_wait_for_its_next_attempt(
     assert (held['place'], held['because'], held['attempts']) == ('in_hand', 'retry', 1)
 
 
+@pytest.mark.long
 def test_what_others_wrote_into_a_dead_letter_does_nothing_to_the_terminal(bus, api, start):
     bridge = start()
     assert bridge.drain() == 0
@@ -136,6 +140,7 @@ def test_what_others_wrote_into_a_dead_letter_does_nothing_to_the_terminal(bus, 
     assert ': a [2Jb c  d é\n' in run_program('bridge', 'replay', bridge.config_path, '--dry-run').stdout
 
 
+@pytest.mark.long
 def test_a_queue_that_the_broker_refuses_hides_no_other(bus, api, start):
     api.respond = lambda request: 422 if request.key == 'id-1' else 500
     bridge = start(hold_max='0s', **LONG)
@@ -153,6 +158,7 @@ def test_a_queue_that_the_broker_refuses_hides_no_other(bus, api, start):
         assert 'Queue celadon.dead.instances was not searched: ' in text
 
 
+@pytest.mark.long
 def test_looking_at_dead_letters_again_and_again_uses_none_up(bus, api, start):
     """A quorum queue drops what has come back too often."""
     with bus.channel() as channel:

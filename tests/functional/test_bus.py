@@ -97,6 +97,7 @@ def test_nothing_is_lost_when_anybody_is_killed_at_any_time(file_bus, tmp_path, 
         assert bus.execute('SELECT count(*) FROM consumers').fetchall() == [(0,)]
 
 
+@pytest.mark.long
 def test_each_consumer_gets_messages_in_their_order_whichever_publishers_are_killed(file_bus, tmp_path, rng):
     victims = Victims(file_bus, tmp_path / 'log')
     for verb in ('consume', 'consume', 'consume', 'publish', 'publish'):
@@ -117,6 +118,7 @@ def test_each_consumer_gets_messages_in_their_order_whichever_publishers_are_kil
     assert last
 
 
+@pytest.mark.long
 def test_what_expires_does_so_when_the_only_one_who_knew_was_killed(file_bus):
     taken = Feed('consumer')
     victims = Victims(file_bus, '/dev/stdout')

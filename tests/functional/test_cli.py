@@ -61,6 +61,7 @@ def complaint(verb, *arguments):
     return line
 
 
+@pytest.mark.long
 def test_each_flag_refuses_what_it_does_not_take(verbs):
     for verb in verbs:
         for flag in verb['flags']:
@@ -168,6 +169,7 @@ def test_flags_are_read_as_people_paste_them():
     assert 'unknown option "durable"; did you mean amqp_durable_queues?' in run_program('notify', 'e', '-u', 'rabbit://?durable=true').stderr
 
 
+@pytest.mark.long
 def test_help_fits_a_terminal_and_has_an_example(verbs):
     for verb in verbs:
         for text in run_program(*verb['name'].split(), '--help').stdout, run_program(*verb['name'].split(), '-h').stdout:
@@ -183,6 +185,7 @@ def test_help_fits_a_narrow_terminal_too():
         assert max(len(line) for line in terminal.raw.decode().replace('\x1b[1m', '').replace('\x1b[0m', '').splitlines()) <= 50
 
 
+@pytest.mark.long
 def test_settings_come_from_the_nearest_that_says_something(tmp_path):
     """A flag, the environment, the user's file. What is wrong in there is told with its line."""
     (tmp_path / 'celadon').mkdir()
@@ -345,6 +348,7 @@ def test_output_that_cannot_be_written_is_an_error():
     assert (done.returncode, done.stderr) == (OUTPUT, 'celadon: standard output cannot be written\n')
 
 
+@pytest.mark.long
 def test_closed_standard_streams_harm_nothing(bus):
     """Their numbers must not go to a connection, to which the program would then print."""
     script = 'echo hello | celadon bus publish work - && {{ celadon bus get work {}; echo $?; }}'
@@ -354,6 +358,7 @@ def test_closed_standard_streams_harm_nothing(bus):
     assert in_bash('celadon notify e <&- >&- 2>&-', bus).returncode == 0
 
 
+@pytest.mark.long
 def test_all_messages_are_taken_however_long_they_take_together(bus):
     bus.bind_queue('work')
     for _ in range(3):
@@ -386,6 +391,7 @@ def test_an_interrupt_ends_it_quietly_and_by_the_signal(bus, tmp_path, arguments
         assert terminal.text().replace('began', '').replace(said, '').split() in ([], ['^C'])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('arguments', [
     ['notify', 'e'], *(pytest.param(words, marks=pytest.mark.long) for words in (['bus', 'ls'], ['bridge', 'send', 'bridge.yaml'], ['doctor', 'bridge.yaml']))])
 def test_an_interrupt_at_any_moment_ends_it_by_the_signal_or_comes_too_late(tmp_path, arguments):
@@ -405,6 +411,7 @@ def test_an_interrupt_at_any_moment_ends_it_by_the_signal_or_comes_too_late(tmp_
             assert running.wait(PATIENCE_S) in (-signal.SIGINT, usual), moment
 
 
+@pytest.mark.long
 def test_notifications_are_lines_for_people_on_a_terminal(bus):
     with Terminal([program(), 'listen', '--exchange', 'nova', '--count', '1'], {'CELADON_URL': bus.url()}) as terminal:
         terminal.wait_for('listening')
@@ -450,6 +457,7 @@ def test_a_benchmark_needs_no_broker_and_tells_what_it_has_measured(what, unit, 
     assert len(xml.parse(tmp_path / 'it.svg').findall('{http://www.w3.org/2000/svg}rect')) == len(result['histogram']) + 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('what', ['rpc', 'notify', 'bridge'])
 def test_a_benchmark_leaves_nothing_on_a_bus_in_a_file(what, tmp_path):
     bus = ['--url', f'bus://{tmp_path}/bus.db']
@@ -462,6 +470,7 @@ def test_a_benchmark_leaves_nothing_on_a_bus_in_a_file(what, tmp_path):
     assert run_program('bus', 'ls', *bus, '--json').stdout == ''
 
 
+@pytest.mark.long
 def test_benchmarks_share_a_broker_with_others_and_leave_nothing(bus):
     """Three at once, each with names of its own. The last queue goes a second after its benchmark."""
     running = [subprocess.Popen([program(), 'bench', what, '--url', bus.url(), '--seconds', '0.3', '--json'], stdout=subprocess.PIPE, text=True)

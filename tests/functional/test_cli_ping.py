@@ -5,6 +5,8 @@ import contextlib
 import json
 import re
 
+import pytest
+
 from parts import CServer, FileBus, PythonServer, poll, run_program
 from parts.rpc import EXCHANGE
 
@@ -19,6 +21,7 @@ def states(done):
     return {server['server']: server['state'] for server in map(json.loads, done.stdout.splitlines())}
 
 
+@pytest.mark.long
 def test_ping_tells_servers_that_answer_from_those_that_do_not(tmp_path):
     bus = FileBus(tmp_path / 'bus.db')
     with contextlib.closing(CServer(bus, 'work', 's1')), contextlib.closing(CServer(bus, 'work', 's2')) as second:

@@ -40,6 +40,7 @@ def test_a_denied_message_is_sent_again_with_credentials_that_have_changed(bus, 
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_tls_files_are_read_again_for_each_connection(bus, tmp_path):
     """The old certificate stays in use while the key does not match. The broker does not know the new one's user, which shows its use."""

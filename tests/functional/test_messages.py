@@ -64,12 +64,14 @@ def test_an_http_server_is_no_broker(api):
     assert done.returncode == 3 and 'an HTTP server listens on this port; check the port:' in done.stderr
 
 
+@pytest.mark.long
 def test_another_host_serves_where_one_is_no_broker(bus, api):
     hosts = ','.join(f'celadon:x@127.0.0.1:{api.port}' for _ in range(3))  # they are tried in any order
     done = run_program('notify', '--url', bus.url().replace('rabbit://', f'rabbit://{hosts},'), 'something.happened', '{}')
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
 def test_a_route_whose_queue_has_no_room_waits_for_it_and_the_others_go_on(bus, api, start_bridge):
     for name in 'ab':
         bus.bind_queue(name, durable=True)

@@ -73,6 +73,7 @@ def test_an_argument_is_shown_as_it_was_typed_but_no_password():
         assert '@host/' in said and 'secret' not in said
 
 
+@pytest.mark.long
 def test_notify_is_kept_when_nobody_listens_and_says_so(bus):
     done = run_program('notify', '--url', bus.url(), '--exchange', 'nova', 'some.event')
     assert (done.returncode, done.stdout) == (0, '')
@@ -99,6 +100,7 @@ def test_listen_prints_what_python_sends(bus, driver):
         assert listener.wait() == 0
 
 
+@pytest.mark.long
 def test_pools_get_a_copy_each(bus):
     with listening(bus, '--pool', 'one') as (one, _), listening(bus, '--pool', 'two', '--count', '2') as (two, second):
         for number in range(2):
@@ -110,6 +112,7 @@ def test_pools_get_a_copy_each(bus):
         assert second.wait() == 0
 
 
+@pytest.mark.long
 def test_listen_prints_what_its_expressions_let_pass(bus):
     with listening(bus, '--event-type', r'compute\.', '--publisher', 'a') as (lines, _):
         for publisher, event_type in ('a', 'compute.1'), ('b', 'compute.2'), ('a', 'volume.3'), ('a', 'compute.4'):
@@ -135,6 +138,7 @@ def logged_by_python(bus, event_type, payload):
     return record.name, record.getMessage()
 
 
+@pytest.mark.long
 def test_the_log_driver_writes_what_pythons_writes(bus):
     payload = {'a': [1, 2.5, None], 'adminPass': 'x', 'inner': {'auth_token': 'y', 'ö': 'z'}, 'key': None}
     done = run_program('notify', '--url', bus.url(), '--driver', 'log', '--publisher', 'p', 'compute.start', json.dumps(payload))
@@ -151,6 +155,7 @@ def test_the_log_driver_writes_what_pythons_writes(bus):
     assert ours['payload']['adminPass'] == ours['payload']['inner']['auth_token'] == '***'
 
 
+@pytest.mark.long
 def test_routes(bus, tmp_path):
     routes = tmp_path / 'routes.yaml'
     routes.write_text('group:\n  messagingv2: {accepted_events: ["compute.*"]}\n  messaging: {accepted_priorities: [ERR*]}\n')

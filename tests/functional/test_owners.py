@@ -31,6 +31,7 @@ def test_a_service_starts_and_sends_after_a_bridge(bus, api, start_bridge, optio
     assert declared(bus)[1]['nova'] == ('topic', bool(options), False)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('options', [{}, KOLLA], ids=['stock', 'quorum'])
 def test_the_senders_queues_are_used_as_they_are(bus, options):
     """Whoever listens first waits for them, and misses nothing; whoever comes later finds them."""
@@ -42,6 +43,7 @@ def test_the_senders_queues_are_used_as_they_are(bus, options):
     assert set(declared(bus)[0]) == {'notifications.info'}  # and not those of all priorities
 
 
+@pytest.mark.long
 def test_a_notifier_of_ours_gives_listeners_time_to_find_its_exchange(bus):
     with listening(bus, '--pool', 'p') as (lines, _):
         assert run_program('notify', '--url', bus.url(**KOLLA), '--exchange', 'nova', 'a.b', '{}').returncode == 0

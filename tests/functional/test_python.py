@@ -175,6 +175,7 @@ def test_a_transport_may_be_cleaned_up_before_its_server_and_under_its_callers(b
     assert len(outcomes) == 40 and Outcome(1) in outcomes
 
 
+@pytest.mark.long
 def test_a_call_waits_until_the_broker_takes_messages_again(bus):
     """As upstream's do. The library's own callers would be told after three seconds."""
     server, caller = SERVERS['driver'](bus, 'alarm', 's1'), CALLERS['driver'](bus, 'alarm')
@@ -191,6 +192,7 @@ def test_a_call_waits_until_the_broker_takes_messages_again(bus):
     assert outcomes == [Outcome(2)]
 
 
+@pytest.mark.long
 def test_the_log_and_prometheus_have_totals_of_what_went_wrong(broker, caplog):
     import celadon
     caplog.set_level('INFO', 'celadon')
@@ -541,6 +543,7 @@ server.wait()
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
 def test_greenthreads_go_on_while_others_call():
     done = run_service('''
 import eventlet
@@ -566,6 +569,7 @@ server.wait()
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long
 def test_greenthreads_go_on_while_others_fail_or_are_killed():
     """Their calls are done at the same time, while the hub is busy."""
     done = run_service('''

@@ -91,6 +91,7 @@ def test_an_awaitable_client_can_be_copied():
     assert copy.copy(client).target == client.target
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('in_a_coroutine', [True, False])
 def test_an_awaited_notification_that_cannot_be_sent_is_logged(caplog, in_a_coroutine):
     """Upstream's notifiers raise nothing."""
@@ -142,6 +143,7 @@ for one in listener, relay, server:
 '''
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', PATCHES)
 def test_coroutines_call_and_notify_each_other(kind, tmp_path):
     done = run_service(RELAY, patch=patch(kind, tmp_path))
@@ -183,6 +185,7 @@ for one in plugin, server:
 '''
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', ['threads', 'eventlet'])
 def test_casts_of_a_wrapped_client_arrive_from_a_thread_without_await(kind):
     done = run_service(WRAPPED, patch=PATCHES[kind])

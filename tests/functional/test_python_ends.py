@@ -382,6 +382,7 @@ def test_leaving_waits_for_the_events_that_are_being_handled(loop, monkeypatch, 
     loop.run(asyncio.wait_for(stop_and_start(), PATIENCE_S))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('first', ["notifier.info({}, 'before', {})", ''], ids=['later', 'first'])
 def test_a_notification_of_an_atexit_function_is_sent(loop, tmp_path, first):
     """Though the function was there before the library, and so is called after what that has registered."""
@@ -494,6 +495,7 @@ def test_a_server_that_gets_no_threads_any_more_says_so(loop, bus, monkeypatch, 
             assert loop.run(client.call({}, 'plain', end='result')) == 'a result'
 
 
+@pytest.mark.long
 def test_a_process_that_outlives_its_main_thread_keeps_logging_that_it_does_not_consume():
     """So does nova-compute on native threads after a SIGHUP: the interpreter waits for the thread of a timer. A stopped server logs nothing."""
     done = run_service('''
@@ -561,6 +563,7 @@ os._exit(0)
     assert (done.returncode, done.stdout, done.stderr) == (0, '2\n2\n', '')
 
 
+@pytest.mark.long
 def test_a_service_whose_bus_cannot_be_made_anew_says_why_and_can_be_stopped(tmp_path):
     done = run_service(SWEPT + '''
 shutil.rmtree(folder)

@@ -136,6 +136,7 @@ def test_the_example_stops_on_sigterm_after_the_broker_went_down(bus):
         shop.stop()
 
 
+@pytest.mark.long
 def test_the_example_starts_and_stops_while_the_broker_is_down():
     with contextlib.closing(Shop(f'rabbit://127.0.0.1:{process.free_port()}/')) as shop:
         assert shop.request('GET', '/health') == 503

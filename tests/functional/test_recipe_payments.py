@@ -77,6 +77,7 @@ def assert_delivered_in_order(bus, server, bridge, numbers):
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.long
 def test_no_response_dead_letters_an_event(bus, start_bridge):
     """Another account's event succeeds during each attempt, so the attempts count, and the first 20 use up every limit."""
     not_http = [b'220 mail.example.com ESMTP\r\n', b'\x16\x03\x01\x00\xa5\r\n\r\n', b'']
@@ -103,6 +104,7 @@ def test_no_response_dead_letters_an_event(bus, start_bridge):
     assert responses == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('status', [400, 401])
 def test_one_account_waits_until_an_operator_skips_its_webhook(bus, api, start_bridge, tmp_path, status):
     def booked():
@@ -155,6 +157,7 @@ def test_an_event_without_an_account_is_dead_lettered_and_not_sent(bus, start_br
         assert [number_of(request) for request in server.requests.items()] == [1]
 
 
+@pytest.mark.long
 def test_a_dead_letter_without_a_request_is_shown_under_its_message_id(bus, api, start_bridge):
     """The stored key stays empty, so that a replay gets the key of the route's template."""
     config = yaml.safe_load(recipe(bus, api))
@@ -190,6 +193,7 @@ def test_lowering_concurrency_during_an_outage_keeps_the_order(bus, start_bridge
         assert_delivered_in_order(bus, server, start_bridge(lower, services=False).ready(), list(range(140)))
 
 
+@pytest.mark.long
 def test_signed_webhooks_reach_the_ledger_in_order_through_an_outage_and_a_crash(bus, api, start_bridge, tmp_path):
     def booked():
         return list(dict.fromkeys((request.key, number_of(request)) for request in api.answered.items() if request.status == 200))

@@ -212,6 +212,7 @@ def test_check_finds_no_risk_in_the_listeners_configuration(tmp_path):
     assert (done.returncode, done.stdout + done.stderr) == (0, '')
 
 
+@pytest.mark.long
 def test_an_event_that_keeps_failing_does_not_stall_the_listeners_route(cloud, api, start_bridge):
     api.respond = lambda request: 500 if request.key == api.requests.get(0).key else 204
     services = cloud(nova=NOVA, neutron=NEUTRON, cinder=CINDER)

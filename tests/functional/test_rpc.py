@@ -172,6 +172,7 @@ def test_a_group_shares_the_work_of_its_topic(bus):
             server.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', list(CALLERS))
 def test_a_group_is_reached_by_its_exchange_only(bus, kind):
     servers = [CServer(bus, 'near', 'c1', exchange='a'), PythonServer(bus, 'far', 'p1', exchange='b')]
@@ -201,6 +202,7 @@ def test_an_error_has_all_that_python_sent(bus):
         server.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', list(SERVERS))
 def test_errors_of_allowed_modules_are_told_from_others(bus, kind):
     modules = ['oslo_messaging.exceptions', 'no.such.module']

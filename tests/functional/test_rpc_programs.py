@@ -53,6 +53,7 @@ def test_echo_server(bus, executor):
         assert server.wait() == 0
 
 
+@pytest.mark.long
 def test_call_says_how_it_ended(bus):
     server = PythonServer(bus, 'python', 's1')
     try:
@@ -123,6 +124,7 @@ def test_help():
         assert done.returncode == 0 and f'usage: celadon {verb}' in done.stdout and not done.stderr
 
 
+@pytest.mark.long
 def test_bench(bus):
     for executor in 'green', 'threads', 'blocking', 'inline':
         done = run_program('bench', 'rpc', '--url', bus.url(), '--seconds', '0.3', '--concurrency', '8', '--executor', executor, '--json')

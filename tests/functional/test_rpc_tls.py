@@ -90,6 +90,7 @@ def test_who_speaks_without_tls_where_the_broker_wants_it_is_told(bus):
 AS_FEDORA = 'mount -t overlay none -o "lowerdir=$0:/etc" /etc && mount -t tmpfs none /etc/ssl && mount -t tmpfs none /usr/lib/ssl && exec "$@"'
 
 
+@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0, reason='only root can make mounts')
 def test_authorities_are_found_where_another_system_has_them(bus, tmp_path):
     """A program that was built on Debian with all libraries in it runs elsewhere, too."""

@@ -59,6 +59,7 @@ def test_requests(bus, name):
     assert sent['c'] == sent['python']
 
 
+@pytest.mark.long
 def test_calls(bus):
     """The same for a call, which is taken before it expires."""
     sent = {}
@@ -108,6 +109,7 @@ def without_traceback(text):
     return json.dumps({'oslo.version': outer['oslo.version'], 'oslo.message': json.dumps(inner)})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('name', list(ASKED))
 def test_replies(bus, name):
     sent = {}
@@ -142,6 +144,7 @@ def topology(bus):
          if not str(row[0]).startswith('amq.')]))), key=str)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('options', [{}, {'amqp_durable_queues': 'true'}, {'amqp_auto_delete': 'true'},
                                      {'rabbit_transient_queues_ttl': '60'}, {'rabbit_ha_queues': 'true'},
                                      {'rabbit_quorum_queue': 'true', 'rabbit_quorum_delivery_limit': '3',

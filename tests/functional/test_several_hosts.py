@@ -140,6 +140,7 @@ def await_empty(bus, old):
     poll(lambda: is_empty() and not threading.Event().wait(1) and is_empty(), 'empty queues in two listings')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('kind', ['notifications', 'binding'])
 def test_a_source_moves_to_a_quorum_queue_without_a_loss(bus, api, start_bridge, kind):
     """Messages arrive all the time, some wait in a delay queue, and the bridge is killed."""

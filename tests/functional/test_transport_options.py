@@ -107,6 +107,7 @@ def request(text):
     return json.dumps({'oslo.version': '2.0', 'oslo.message': json.dumps(inner)})
 
 
+@pytest.mark.long
 def test_fanout_over_a_stream_reaches_every_server_once_also_while_it_is_away(bus):
     """More casts than the prefetch allows at once: each acknowledgement makes room for the next. A consumer that comes back goes
     on where it was; the broker alone would begin with the last message, or the next one."""
@@ -209,6 +210,7 @@ def test_a_compressed_message_is_as_kombu_sends_it(bus, name):
     assert sent['c'][2] == {'compression': COMPRESSIONS[name][0]}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('name', list(COMPRESSIONS))
 def test_compressed_notifications(bus, name):
     listener = PythonListener(bus)

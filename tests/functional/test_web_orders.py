@@ -78,6 +78,7 @@ def test_one_command_starts_and_stops_the_service_and_its_bridge(orders):
             socket.create_connection(('127.0.0.1', port))
 
 
+@pytest.mark.long
 def test_a_failed_booking_does_not_store_its_key(orders):
     def deliver():
         return orders.request('POST', '/events/paid', '{"order": 7}', {'Content-Type': 'application/json', 'Idempotency-Key': 'k'})[0]

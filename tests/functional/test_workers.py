@@ -513,6 +513,7 @@ def test_the_guide_shows_the_example_as_it_is():
     assert block_below('A worker to copy') in (ROOT / 'examples/worker.py').read_text()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('page', [TUTORIAL, GUIDE], ids=LANGUAGES)
 def test_the_commands_of_the_manual_create_a_server(page, tmp_path):
     def shell(command):

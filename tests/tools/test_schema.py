@@ -62,6 +62,7 @@ def test_every_key_has_a_description_and_every_description_a_key(validator):
     assert sorted(re.findall(r'^KEY\("([^"]+)"', (ROOT / 'cli/config_keys.def').read_text(), re.MULTILINE)) == sorted(found)
 
 
+@pytest.mark.long
 def test_the_schema_and_the_bridge_accept_every_default(validator):
     defaults = [(path, key) for path, key in keys(validator.schema) if 'default' in key]
     assert len(defaults) > 60

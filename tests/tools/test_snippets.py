@@ -258,6 +258,7 @@ def complaint_about(page, language, note, text, folder):
     return CHECKS[language](text, folder, page)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('page, language, note, text', blocks())
 def test_what_the_documentation_shows_works(page, language, note, text, tmp_path):
     complaint = complaint_about(page, language, note, text, tmp_path)
