@@ -31,16 +31,17 @@ static void put_answer(bridge_incoming *in, const cel_message *reply)
         int r = cel_headers_get_str(reply->headers, "x-celadon-status", &digits);
         int status = r == CEL_ENOTFOUND ? 200 : 0;
 
-        if (r == CEL_ENOMEM ||
+        if (r == CEL_ENOMEM || cel_headers_get_str(reply->headers, "x-celadon-error", &error) == CEL_ENOMEM ||
             cel_headers_get_str(reply->headers, "x-celadon-response-headers", &headers) == CEL_ENOMEM) {
                 bridge_problem_set(in, BRIDGE_PROBLEM_BUSY, NULL);
                 return;
         }
         if (digits && strlen(digits) == 3 && strspn(digits, "0123456789") == 3)
                 status = atoi(digits);
-        if (status < 200 || status > 599) {
+        /* A bridge replies with the API's status, an error and no body if the response is too large. */
+        bool lacks_body = status / 100 == 2 && error && reply->body_bytes == 0;
+        if (status < 200 || status > 599 || lacks_body) {
                 /* The service's error may contain host names, so it goes only to the log. */
-                cel_headers_get_str(reply->headers, "x-celadon-error", &error);
                 bridge_problem_set(in, BRIDGE_PROBLEM_NO_ANSWER, NULL);
                 bridge_text_printf(&in->outcome.reason, "x-celadon-status is %.100s%s%.1000s",
                                    digits ? digits : "not a number", error ? ": " : "", error ? error : "");

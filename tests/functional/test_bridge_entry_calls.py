@@ -16,7 +16,7 @@ import oslo_messaging
 import pytest
 from oslo_config import cfg
 
-from parts import Admin, Client, PythonServer, process, program, route
+from parts import Admin, Client, FaultServer, PythonServer, faults, process, program, route
 from parts.cluster import Cluster
 from parts.rabbitmq import connect
 from parts.waiting import PATIENCE_S, poll
@@ -115,6 +115,14 @@ def test_no_call_is_made_after_its_caller_has_given_up(bus, ask, api):
 
 
 @pytest.mark.sanitized
+def test_a_response_that_is_too_large_for_a_reply_is_not_an_empty_success(bus, ask):
+    with FaultServer(faults.answer_with(200, body=b'x' * 4_000_000)) as server:
+        bridge, client = ask(bus.url(), ASK, route(server.url, **ANSWER), mem_max='16MiB')
+        bridge.ready()
+        assert client.code('/prices') == (502, 'no_answer')
+        assert 'max_message and mem_max' in bridge.wait_log('BRIDGE-REQUEST').text
+
+
 def test_any_program_can_reply(bus, ask):
     asked = []
 
@@ -134,6 +142,10 @@ def test_any_program_can_reply(bus, ask):
             body = json.dumps(['no', {'application_headers': {'x-celadon-status': status, 'x-celadon-error': f'host {status} is away'}}])
             assert client.code('/prices', body) == (502, 'no_answer')
             bridge.log.first(lambda line, text=f'host {status} is away': line.id == 'BRIDGE-REQUEST' and text in line.text, what='the reason')
+        incomplete = {'application_headers': {'x-celadon-status': 200, 'x-celadon-error': 'too long'}}
+        assert client.code('/prices', json.dumps(['', incomplete])) == (502, 'no_answer')
+        assert client.send('/prices', json.dumps(['whole', incomplete]))[:2] == (200, b'whole')
+        assert client.send('/prices', json.dumps(['', {'application_headers': {'x-celadon-status': 404, 'x-celadon-error': 'too long'}}]))[0] == 404
         sneaky = {'application_headers': {'x-celadon-status': 200}, 'content_type': 'text/plain\r\nSet-Cookie: a=b', 'content_encoding': 'gz\nip'}
         fields = client.send('/prices', json.dumps(['', sneaky]))[2]
         assert not {'Set-Cookie', 'Content-Type', 'Content-Encoding'} & set(fields)
