@@ -6,6 +6,7 @@
 #include "rt/ctx.h"
 #include "rt/runtime.h"
 #include "rt/task.h"
+#include "wire/expiration.h"
 #include "wire/headers.h"
 
 #include <celadon/log.h>
@@ -461,7 +462,8 @@ static int publish_once(cel_ctx *ctx, cel__errands *errands, const cel__publishi
                 int64_t left_ns = cel_ctx_deadline(ctx).ns - cel__ctx_about_now(ctx).ns;
                 int64_t left_ms = left_ns > 0 ? (left_ns + CEL_NS_PER_MS - 1) / CEL_NS_PER_MS : 0;
 
-                cel__digits((uint64_t)left_ms, expiration);
+                cel__digits((uint64_t)(left_ms < CEL__EXPIRATION_MS_MAX ? left_ms : CEL__EXPIRATION_MS_MAX),
+                            expiration);
                 message.expiration = expiration;
         }
         return cel__driver_publish(ctx, errands->driver, errands->bus, &message,

@@ -11,6 +11,8 @@ enum {
         CEL__EXPIRATION_INVALID = -2, /* it is no number, or has more digits than brokers take */
 };
 
+#define CEL__EXPIRATION_MS_MAX INT64_C(9999999999) /* that every broker accepts: 115 days */
+
 /* `text` may be NULL. */
 static inline int64_t cel__expiration_read(const char *text)
 {
