@@ -48,7 +48,7 @@ bool cli_read_file(const cli_verb *verb, const char *path, size_t bytes_max, cha
         if (text)
                 *ret_text = text;
         else
-                cli_say(verb, "%s: %s", path, strerror(errno));
+                cli_say(verb, "%s: %s", path, bridge_describe_load_error(errno, bytes_max).text);
         return text;
 }
 

@@ -140,7 +140,8 @@ static const char *read_json(const cli_value *value, const char *text, json_t **
         if (is_file || (!json && access(text, F_OK) == 0)) {
                 file = bridge_load_file(text + (*text == '@'), JSON_BYTES_MAX, &n);
                 if (!file) {
-                        snprintf(expected, sizeof(expected), "a file that can be read: %s", strerror(errno));
+                        snprintf(expected, sizeof(expected), "a file that can be read: %s",
+                                 bridge_describe_load_error(errno, JSON_BYTES_MAX).text);
                         return expected;
                 }
                 json = bridge_read_typed_json(file, n, &is_strict, why);

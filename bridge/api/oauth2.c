@@ -135,7 +135,8 @@ int bridge_oauth2_read(int status, const char *body, size_t n, cel_time asked, c
         if (status < 200 || status > 299) {
                 r = refuse(status, json, why);
         } else if (r < 0) {
-                snprintf(why, WHY_BYTES, "the token endpoint's response is not JSON");
+                snprintf(why, WHY_BYTES,
+                         "the token endpoint's response is not JSON, or is longer than 1 MiB (fixed limit)");
                 r = CEL_EAUTH;
         } else {
                 r = read_token(json, asked, why, ret_token);

@@ -900,7 +900,8 @@ TEST(a_file_that_cannot_be_read_says_why)
         CHECK_STR(f.lines, "/: cannot be read: Is a directory\n");
         f.lines[0] = '\0';
         CHECK_INT(bridge_config_load("/dev/zero", on_error, &f, &f.config), CEL_EINVAL);
-        CHECK_STR(f.lines, "/dev/zero: cannot be read: File too large\n");
+        CHECK_STR(f.lines,
+                  "/dev/zero: cannot be read: the file has more than 16777216 bytes (fixed limit)\n");
         CHECK(!f.config);
 }
 

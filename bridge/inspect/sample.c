@@ -46,6 +46,9 @@ static int read_header(cel_headers *headers, const char *name, const json_t *val
 {
         int r = cel_headers_set_json(headers, name, value);
 
+        if (r == CEL_ETOOBIG)
+                return complain(why, name,
+                                "a valid header: all headers together may have 64 KiB (fixed limit)");
         return r == CEL_EINVAL
                        ? complain(
                                  why, name,

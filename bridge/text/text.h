@@ -69,6 +69,13 @@ void bridge_text_fini(bridge_text *text);
  * Waits:  blocks on the file system. */
 char *bridge_load_file(const char *path, size_t bytes_max, size_t *ret_n);
 
+typedef struct bridge_load_problem {
+        char text[128];
+} bridge_load_problem;
+
+/* Describe the errno of a failed bridge_load_file(). */
+bridge_load_problem bridge_describe_load_error(int error, size_t bytes_max);
+
 bool bridge_is_utf8(const char *text);
 
 /* The length in bytes of the control character (see base/control.h) at the start of a string that is not empty, or 0. */

@@ -481,7 +481,12 @@ static int await_bus_up(cel_ctx *ctx, cel__errands *errands, unsigned *attempts)
 {
         if (errands->closed)
                 return fail_errand(ctx, CEL_ECLOSED);
-        return errands->driver->await_up ? errands->driver->await_up(ctx, errands->bus, attempts) : 0;
+        int r = errands->driver->await_up ? errands->driver->await_up(ctx, errands->bus, attempts) : 0;
+
+        if (r == CEL_ECONNECT && attempts)
+                return cel_fail(ctx, r, "%s; the option retry limits the attempts",
+                                cel_ctx_error_text(ctx, r));
+        return r;
 }
 
 /* The exchange is not there, and so nobody is who would take the message. The log is told once, until it was there. */

@@ -207,7 +207,7 @@ static void tell_awaited(const rabbit_binding *b)
 {
         cel_warn(
                 NULL, "TRANSPORT-EXCHANGE-AWAITED",
-                "exchange \"%s\" does not exist yet: queue \"%s\" will miss messages that the service sends right after declaring the exchange; if the service uses durable queues, set \"durable\" to have the exchange declared now",
+                "exchange \"%s\" does not exist yet: queue \"%s\" will miss messages that the service sends right after declaring the exchange; if the service uses durable queues, set \"durable\" in the route, or amqp_durable_queues=true in the URL, to have the exchange declared now",
                 b->exchange, b->queue);
 }
 

@@ -136,6 +136,8 @@ static int publish_notification(cel_ctx *ctx, const cel_notifier *notifier, cons
 
 static int cannot_send(cel_ctx *ctx, int r)
 {
+        if (r == CEL_ETOOBIG)
+                return cel_fail(ctx, r, "the notification is larger than 128 MiB (fixed limit)");
         return cel_fail(ctx, r, "the notification cannot be sent: %s",
                         r == CEL_EINVAL
                                 ? "it is not a JSON object, is nested too deep (fixed limit), or is not UTF-8"

@@ -300,7 +300,8 @@ int cel__routing_read(const char *path, cel__routing **ret_routing, char *why, s
         if (fd >= 0)
                 close(fd);
         if (error) {
-                snprintf(why, why_bytes, "%s cannot be read: %s", path, strerror(error));
+                snprintf(why, why_bytes, "%s cannot be read: %s", path,
+                         error == EFBIG ? "the file is larger than 1 MiB (fixed limit)" : strerror(error));
                 return CEL_EINVAL;
         }
         return cel__routing_parse(text, n, path, ret_routing, why, why_bytes);

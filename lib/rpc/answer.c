@@ -112,6 +112,8 @@ bool answer_send(cel_ctx *ctx, cel_request *request)
         }
         cel__buf_init(&body, RPC_BODY_BYTES_MAX);
         int r = cel__ctx_bare(ctx, encode_reply(request, CEL_TAKE(request->result), true, &body));
+        if (r == CEL_ETOOBIG)
+                cel_fail(ctx, r, "the reply is larger than 128 MiB (fixed limit)");
         bool unfit = r < 0;
         if (!unfit) {
                 r = send_repeatedly(ctx, request, &body, now);

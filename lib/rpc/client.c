@@ -185,6 +185,8 @@ static int encode_as(cel_ctx *ctx, const callers *c, outgoing *s, const json_t *
                 return cel_fail(
                         ctx, r,
                         "arguments or context cannot be sent: not an object, nested too deep (fixed limit), or not UTF-8");
+        if (r == CEL_ETOOBIG)
+                return cel_fail(ctx, r, "the request is larger than 128 MiB (fixed limit)");
         return r < 0 ? cel_fail(ctx, r, "the request cannot be sent: %s", cel_error_text(r)) : 0;
 }
 
@@ -225,7 +227,10 @@ static int deliver_request(cel_ctx *ctx, callers *c, const outgoing *s)
 
 /* --- Calls and casts -------------------------------------------------------------------------- */
 
-static int fail_late(cel_ctx *ctx, callers *c, const outgoing *s, const char *what, bool sent)
+/* What was outstanding at the timeout. */
+typedef enum lateness { LATE_REQUEST, LATE_REPLY, LATE_HEARTBEAT } lateness;
+
+static int fail_late(cel_ctx *ctx, callers *c, const outgoing *s, lateness end)
 {
         char to[400], why[CEL__ERROR_TEXT_BYTES];
 
@@ -235,11 +240,13 @@ static int fail_late(cel_ctx *ctx, callers *c, const outgoing *s, const char *wh
                  s->method ? s->method : "", s->method ? "\" of " : "", s->settings->topic,
                  s->settings->server ? ", server \"" : "", s->settings->server ? s->settings->server : "",
                  s->settings->server ? "\"" : "");
-        if (sent)
-                return cel_fail(ctx, CEL_ETIMEDOUT, "no %s from %s in time (reply queue %s)%s", what, to,
+        if (end != LATE_REQUEST)
+                return cel_fail(ctx, CEL_ETIMEDOUT, "no %s from %s within %s (reply queue %s)%s",
+                                end == LATE_REPLY ? "reply" : "call heartbeat", to,
+                                end == LATE_REPLY ? "the call's timeout" : "the call monitor timeout",
                                 callers_reply_queue(c),
                                 callers_are_blocked(c) ? ": the broker blocks publishers at the moment" : "");
-        return cel_fail(ctx, CEL_ETIMEDOUT, "%s could not be called in time: %s", to, why);
+        return cel_fail(ctx, CEL_ETIMEDOUT, "%s could not be called within the call's timeout: %s", to, why);
 }
 
 /* Send the request until it is known to have arrived, or to be of no use any more: a reply that comes before the
@@ -268,14 +275,13 @@ static int converse(cel_ctx *ctx, callers *c, outgoing *s, pending_call *call)
                 return r;
         r = deliver_call(ctx, c, s, call);
         if (r == CEL_ETIMEDOUT)
-                return fail_late(ctx, c, s, "reply", false);
+                return fail_late(ctx, c, s, LATE_REQUEST);
         if (r < 0)
                 return r;
         cel__buf_fini(&s->body); /* it may be large, and waiting long */
         r = callers_await(ctx, c, call, monitor_ms);
         if (r == CEL_ETIMEDOUT)
-                return fail_late(ctx, c, s, cel_ctx_now(ctx).ns >= deadline.ns ? "reply" : "call heartbeat",
-                                 true);
+                return fail_late(ctx, c, s, cel_ctx_now(ctx).ns >= deadline.ns ? LATE_REPLY : LATE_HEARTBEAT);
         return r;
 }
 
@@ -289,7 +295,7 @@ static int make_call(cel_ctx *ctx, callers *c, outgoing *s)
         if (r >= 0)
                 r = callers_await_replies(ctx, c);
         if (r == CEL_ETIMEDOUT)
-                return fail_late(ctx, c, s, "reply", false);
+                return fail_late(ctx, c, s, LATE_REQUEST);
         if (r >= 0)
                 r = callers_expect(ctx, c, s->settings->allowed_remote_exmods, &call);
         if (r < 0)

@@ -189,8 +189,9 @@ TEST_BOTH(a_call_that_nobody_takes_ends_with_its_timeout_and_few_messages)
         fixture_actor *caller = fixture_act(&w.f, kind, "caller", call, &w);
         advance_in_steps(&w, 60000);
         CHECK_DONE(caller, CEL_ETIMEDOUT);
-        CHECK(strstr(fixture_actor_text(caller),
-                     "method \"m\" of topic \"t\" could not be called in time: as the test wants it"));
+        CHECK(strstr(
+                fixture_actor_text(caller),
+                "method \"m\" of topic \"t\" could not be called within the call's timeout: as the test wants it"));
         CHECK(w.bus.published_n >= 10 && w.bus.published_n <= 20);
         CHECK_INT(cel_rpc_client_get_stats(w.client).timeouts, 1);
         world_fini(&w);
@@ -305,7 +306,7 @@ TEST_BOTH(a_bus_that_is_away_counts_for_the_timeout)
         fixture_actor *first = fixture_act(&w.f, kind, "first", call, &w);
         fixture_advance_ms(&w.f, 500);
         CHECK_DONE(first, CEL_ETIMEDOUT);
-        CHECK(strstr(fixture_actor_text(first), "could not be called in time"));
+        CHECK(strstr(fixture_actor_text(first), "could not be called within the call's timeout"));
         CHECK_INT(w.bus.published_n, 0);
         /* The reply queue is still being declared, for the next one. */
         fixture_actor *second = fixture_act(&w.f, kind, "second", call, &w);
@@ -907,6 +908,19 @@ TEST_BOTH(a_transport_that_is_freed_ends_the_calls_that_wait)
         world_fini(&w);
 }
 
+TEST_BOTH(a_very_long_timeout_gives_an_expiration_that_brokers_accept)
+{
+        world w;
+
+        world_init(&w);
+        w.options.timeout_ms = INT64_C(1000000000000000);
+        fixture_actor *caller = fixture_act(&w.f, kind, "caller", call, &w);
+        CHECK_STR(bus_last(&w.bus)->expiration, "9999999999");
+        answer(&w, "\"result\": 1");
+        CHECK_DONE(caller, 0);
+        world_fini(&w);
+}
+
 TEST_BOTH(a_call_outlives_its_client)
 {
         world w;
@@ -917,7 +931,8 @@ TEST_BOTH(a_call_outlives_its_client)
         w.client = cel_rpc_client_free(w.client);
         fixture_advance_ms(&w.f, 60000);
         CHECK_DONE(caller, CEL_ETIMEDOUT);
-        CHECK(strstr(fixture_actor_text(caller), "no reply from method \"m\" of topic \"t\" in time"));
+        CHECK(strstr(fixture_actor_text(caller),
+                     "no reply from method \"m\" of topic \"t\" within the call's timeout"));
         world_fini(&w);
 }
 

@@ -196,7 +196,7 @@ TEST_BOTH(a_call_as_text_is_answered_or_ends_as_any_other)
         CHECK_STR(method, "m");
         fixture_advance_ms(&f, 500);
         CHECK_DONE(late, CEL_ETIMEDOUT);
-        CHECK(strstr(fixture_actor_text(late), "no reply from topic \"t\" in time"));
+        CHECK(strstr(fixture_actor_text(late), "no reply from topic \"t\" within the call's timeout"));
 
         fixture_actor *odd = fixture_act(&f, kind, "odd", call_as_text, &b);
         bus_get(bus_last(&b), "_msg_id", msg_id, sizeof(msg_id));

@@ -490,3 +490,12 @@ def test_a_benchmark_measures_quorum_queues_too_which_expire_after_it(bus):
     (name, arguments), = bus.broker.evaluate_json(f'[[element(4, N), maps:from_list([{{K, V}} || {{K, _, V}} <- A])] || [{{_, N}}, {{_, A}}] <- '
                                                   f'rabbit_amqqueue:info_all(<<"{bus.name}">>, [name, arguments])]')
     assert name.endswith('.info') and arguments == {'x-queue-type': 'quorum', 'x-expires': 60000}
+
+
+def test_input_beyond_a_limit_names_the_limit(tmp_path):
+    url = f'bus://{tmp_path}/bus.db'
+    (tmp_path / 'line').write_text(json.dumps({'routing_key': 'work', 'body': '', 'headers': {'large': 'x' * 200_000}}))
+    for arguments, limit in [(['bus', 'publish', '--url', url, '--lines', 'work', tmp_path / 'line'], '64 KiB (fixed limit)'),
+                             (['notify', '--url', url, 'order.paid', '@/dev/zero'], 'bytes (fixed limit)'),
+                             (['notify', '--url', f'rabbit://127.0.0.1:1/{"v" * 256}', 'order.paid'], "AMQP's 255 bytes")]:
+        assert limit in ' '.join(run_program(*arguments).stderr.split()), arguments
