@@ -45,6 +45,21 @@ static int attempt_event(cel_ctx *ctx, const cel_worker_options *o, const cel_no
         return r;
 }
 
+/* Returns whether another attempt follows. */
+static bool back_off(cel_ctx *ctx, const worker *w, const cel_notification *event, int ms)
+{
+        CEL_WITHIN_MS(ctx, ms);
+
+        if (cel_await(ctx, w->closing, NULL) != CEL_ETIMEDOUT || cel_future_done(w->closing))
+                return false;
+        if (!cel_notification_is_stale(event))
+                return true;
+        /* The event may never return to this worker, and would keep its handler. */
+        cel_warn(ctx, "WORKER-RETRY", "event %s is left to the broker, because its channel was closed",
+                 job_shown_id(event->job));
+        return false;
+}
+
 /* The event stays unacknowledged between attempts, because a requeue can count toward the queue's delivery limit. */
 static int retry_event(cel_ctx *ctx, const cel_notification *event, void *arg)
 {
@@ -63,14 +78,8 @@ static int retry_event(cel_ctx *ctx, const cel_notification *event, void *arg)
                 }
                 cel_warn(ctx, "WORKER-RETRY", "event %s is retried in %d s: %s", id, ms / 1000,
                          cel_ctx_error_text(ctx, r));
-                CEL_WITHIN_MS(ctx, ms);
-                if (cel_await(ctx, w->closing, NULL) != CEL_ETIMEDOUT || cel_future_done(w->closing))
+                if (!back_off(ctx, w, event, ms))
                         return CEL_REQUEUE;
-                if (cel_notification_is_stale(event)) { /* the event may never return to this worker */
-                        cel_warn(ctx, "WORKER-RETRY",
-                                 "event %s is left to the broker, because its channel was closed", id);
-                        return CEL_REQUEUE;
-                }
         }
 }
 
