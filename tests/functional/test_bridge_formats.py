@@ -297,7 +297,7 @@ def test_a_response_that_is_too_large_to_keep_is_not_a_success(api, deliver, set
     api.respond = lambda request: (200, {'body': json.dumps({'padding': 'x' * 1100 * 1024, 'status': 'RETRY'})})
     dead = deliver({'name': 'a', 'from': {'queue': 'q'}, 'to': {'url': api.url}, 'on_ambiguous': 'reject', **settings}, {}, {})
     assert [letter.headers['x-celadon-reason'] for letter in dead] == ['ambiguous'] * 2
-    assert 'the response body is too large' in dead[0].headers['x-celadon-error']
+    assert 'exceeds 1/24 of mem_max or a fixed limit' in dead[0].headers['x-celadon-error']
 
 
 def test_check_warns_of_a_server_that_returns_200_for_any_path(api, bus, tmp_path):
