@@ -188,16 +188,19 @@ def test_each_route_of_a_shared_source_is_charged_its_copy(bus, held_api, start)
 @pytest.mark.long
 @pytest.mark.parametrize('mem_max, count, size, to', [(32, 40, 900 * KIB, SET), (128, 300, 50 * KIB, {})], ids=['memory', 'count'])
 def test_a_shared_source_drains_within_mem_max_during_an_alarm(broker, bus, held_api, start, mem_max, count, size, to):
-    """RabbitMQ announces an alarm only to a connection that has published. A copy that is sent before the announcement waits for the alarm's end."""
-    with bus.publishes() as wait_for:
-        bridge = start(mem_max, **{f'shop{i or ""}': {'from': {'queue': 'shop'}, 'to': to} for i in range(6)})
-        wait_for('celadon.park.for.shop')  # the probe for the backlog queue
-    idle = bridge.rss_bytes()
+    """RabbitMQ announces an alarm when a connection publishes during the alarm, and a copy that is sent earlier waits for the alarm's end.
+
+    So the test holds the events unacknowledged, until the probe for a backlog queue has provoked the announcement."""
     with contextlib.ExitStack() as alarm:
-        with bridge.suspended():
+        with bus.channel() as holder:
+            holder.queue_declare('shop', durable=True, auto_delete=False)
             publish(bus, 'shop', [event('held', size, is_dense=False)] * count)
+            for _ in range(count):
+                poll(lambda: holder.basic_get('shop') is not None, 'an event')
             alarm.enter_context(broker.memory_alarm())
-        bridge.wait_log('TRANSPORT-BLOCKED')
+            bridge = start(mem_max, **{f'shop{i or ""}': {'from': {'queue': 'shop'}, 'to': to} for i in range(6)})
+            bridge.wait_log('TRANSPORT-BLOCKED')
+            idle = bridge.rss_bytes()
         poll(lambda: bridge.lines('MEMORY-FULL') or value(Admin(bridge).metrics(), 'memory_bytes') > 48 * MIB, 'a full source')
         held_api.release.set()
         held_api.wait_for(6 * count)
