@@ -198,7 +198,7 @@ def test_removed_binding_keys_are_reported_with_commands_that_remove_only_those_
 def test_a_stall_is_wrong_and_ends_with_a_skip_of_the_busiest_key(bus, api, start, accounts, padding):
     """The padding exhausts mem_max. Twenty bad accounts open the circuit breaker."""
     declare(bus, QUORUM | SINGLE)
-    api.respond = lambda request: 500 if request.key.startswith('bad') else 200
+    api.respond = lambda request: 500 if request.key.startswith('bad-') else 200  # a random key can begin with "bad"
     bridge = start(config(bus, api.url, '16MiB', **ORDERED, prefetch=200, max_message='1MiB'))
     admin = Admin(bridge)
     pay(bus, 1, 'bad-1')
