@@ -71,7 +71,7 @@ struct callers {
 
 /* --- Life ------------------------------------------------------------------------------------- */
 
-callers *callers_ref(callers *c)
+static callers *callers_ref(callers *c)
 {
         atomic_fetch_add(&c->refs, 1);
         return c;

@@ -45,7 +45,6 @@ typedef struct callers_counts {
  * Owns:   *ret_callers is a reference of yours.
  * Errors: CEL_ENOMEM. */
 int callers_of(cel_transport *transport, callers **ret_callers);
-callers *callers_ref(callers *c);
 callers *callers_unref(callers *c);
 
 callers_counts *callers_get_counts(callers *c);

@@ -324,8 +324,8 @@ static int send_request(cel_ctx *ctx, cel_rpc_client *client, const cel_rpc_opti
         const settings to = merge_settings(&client->own, options);
         int r = check_settings(ctx, &to);
 
-        atomic_fetch_add(&client->refs,
-                         1); /* the owner may free the client during a wait, and `to` borrows its strings */
+        /* The owner may free the client during a wait, and `to` borrows the client's strings. */
+        atomic_fetch_add(&client->refs, 1);
         s->settings = &to;
         s->context = to.context ? cel_json_ref(to.context) : cel__request_no_context();
         cel__buf_init(&s->body, CALLERS_BODY_BYTES_MAX);
