@@ -137,7 +137,6 @@ int cli_connect(cel_ctx *ctx, cel_transport *bus, int64_t timeout_ms)
         enum { CONNECT_MS = 10000 };
         CEL_WITHIN_MS(ctx, timeout_ms > 0 ? timeout_ms : CONNECT_MS);
         cel_log_level before = cel_log_get_level();
-        char text[512];
 
         cel_log_set_level(CEL_LOG_WARN);
         int r = cel_transport_ready(ctx, bus);
@@ -148,8 +147,7 @@ int cli_connect(cel_ctx *ctx, cel_transport *bus, int64_t timeout_ms)
                 cli_name_timeout(ctx, r, timeout_ms);
         else
                 bridge_name_time_limit(ctx, r, CONNECT_MS, NULL);
-        snprintf(text, sizeof(text), "%s", cel_ctx_error_text(ctx, r));
-        return cel_fail(ctx, CEL_ECLOSED, "%s", text);
+        return cel_fail(ctx, CEL_ECLOSED, "%s", cel_ctx_error_text(ctx, r));
 }
 
 const char *cli_default_bus;
