@@ -378,7 +378,7 @@ int cel_stream_read_exactly(cel_ctx *ctx, cel_stream *stream, void *bytes, size_
                 return 0;
         if (n > TRANSFER_BYTES_MAX)
                 return cel_fail(ctx, CEL_EINVAL,
-                                "%s: %zu bytes are more than can be read at once (fixed limit)", stream->name,
+                                "%s: %zu bytes are more than one call can read (fixed limit)", stream->name,
                                 n);
         int r = enter(ctx, stream, CEL__READING);
         if (r < 0)
