@@ -9,6 +9,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 PROBLEMS = "print(*entries.Page('task').problems())"
+WRITE = "entries.Page('task').write_declarations()"
 SITE = "print(entries.Page('task').for_site(str, headers.Reference().entry))"
 
 
@@ -41,7 +42,25 @@ def test_a_moved_line_break_is_not_a_change(tree):
     assert run(tree, PROBLEMS, 'It runs after the caller', 'It runs after\n * the caller') == ''
 
 
+@pytest.mark.parametrize('old, new', [
+    ('unsigned cel_scope_tasks', 'int cel_scope_tasks'),
+    ('\n```c\nunsigned cel_scope_tasks(cel_scope *scope);\n```\n', ''),
+])
+def test_a_wrong_or_missing_declaration_is_reported_and_regenerated(tree, old, new):
+    page = tree / 'docs/c-library/reference/task.md'
+    correct = page.read_text()
+    page.write_text(correct.replace(old, new))
+    assert 'run tools/entries.py' in run(tree, PROBLEMS)
+    run(tree, WRITE)
+    assert page.read_text() == correct
+
+
+def test_a_regenerated_declaration_still_requires_a_review_of_the_text(tree):
+    problems = run(tree, f'{WRITE}; {PROBLEMS}', 'unsigned cel_scope_tasks', 'size_t cel_scope_tasks')
+    assert 'task.h has changed here' in problems and 'run tools/entries.py' not in problems
+
+
 def test_the_site_shows_the_entry_or_else_the_comment(tree):
     page = run(tree, SITE, 'CEL_END\n', '/* A new comment. */\nCEL_API void cel_task_new_function(void);\n\nCEL_END\n')
-    assert 'unsigned cel_scope_tasks(cel_scope *scope);' in page and 'void cel_task_new_function(void);' in page
+    assert page.count('unsigned cel_scope_tasks(cel_scope *scope);') == 1 and 'void cel_task_new_function(void);' in page
     assert 'A new comment.' in page and 'fire-and-forget' not in page and 'tasks end on their own' not in page

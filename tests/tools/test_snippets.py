@@ -11,7 +11,7 @@
 
 A block of any language is not tried if the line above gives a reason: <!-- skip: it needs a cluster -->
 A block that is only indented says no language, and is refused. So is prose behind a command without `#`, because the line could not be pasted.
-tools/check-docs sees to docs/c-library/tutorial.md and docs/c-library/runtime.md."""
+tools/check-docs compares the blocks of the pages in COPIED_FROM_SOURCES with their source files."""
 import contextlib
 import functools
 import json
@@ -34,6 +34,7 @@ BLOCK = re.compile(r'^(?: *<!-- ([^\n]*) -->\n)? *```([^\n`]*)\n(.*?)^ *```$', r
 INDENTED = re.compile(r'^(?![ *+-]|\d+[.] ).*\n\n( {4,}\S.*\n)', re.MULTILINE)
 DRAWING = re.compile('[─│┌└►]')
 PROSE_BEHIND_COMMAND = re.compile(r'^(?:\$ )?[a-z./][\w./-]*(?: [^\s#]\S*)*  +[^\s#\\].*', re.MULTILINE)
+COPIED_FROM_SOURCES = 'docs/c-library/tutorial.md', 'docs/c-library/runtime.md', 'docs/c-library/reference/'
 SECONDS_MAX = 240  # rabbitmqctl takes a second and a half, and beside other tests ten times that
 
 BRIDGE = 'transport: "memory://"\nroutes:\n  - name: orders\n    from: {queue: orders}\n    to: {url: "https://api.example.com/orders"}\n'
@@ -60,7 +61,7 @@ def blocks():
     for path in [ROOT / 'README.md', *sorted((ROOT / 'docs').rglob('*.md'))]:
         name = str(path.relative_to(ROOT))
         text = path.read_text()
-        for match in BLOCK.finditer(text) if name not in ('docs/c-library/tutorial.md', 'docs/c-library/runtime.md') else ():
+        for match in BLOCK.finditer(text) if not name.startswith(COPIED_FROM_SOURCES) else ():
             where = f'{name}:{text.count(chr(10), 0, match.start(2)) + 1}'
             yield pytest.param(name, match[2], match[1] or '', textwrap.dedent(match[3]), id=where)
         fenced = BLOCK.sub(lambda match: '|' + '\n' * match[0].count('\n'), text)
