@@ -31,7 +31,7 @@ TUTORIAL = (ROOT / 'docs/c-library/tutorial.md').read_text()
 BUILD = Path(program()).parent
 POOL, DEAD = 'inventory-events', 'inventory-events.dead'
 LANGUAGES = ['C', 'Python']
-RELEASED = ['C of 0.8', 'Python of 0.8']
+RELEASED = ['C of 0.8', 'Python of 0.8', 'C of 0.9', 'Python of 0.9']
 CONCURRENCY, OUTAGE_S = 4, 60
 
 
@@ -41,6 +41,7 @@ def block_below(heading, page=GUIDE, label=r'\w+'):
 
 def command_of(language):
     return {'C': [built_example('worker')], 'Python': [*PYTHON, ROOT / 'examples/worker.py'],
+            'C of 0.9': [BUILD / 'tests/released_worker_0_9'], 'Python of 0.9': [*PYTHON, ROOT / 'tests/released/0.9/worker.py'],
             'C of 0.8': [BUILD / 'tests/released_worker'], 'Python of 0.8': [*PYTHON, ROOT / 'tests/released/worker.py']}[language]
 
 

@@ -5,21 +5,29 @@
 #include <celadon/celadon.h>
 #include <stdio.h>
 
+static int flush_or_stop(cel_ctx *ctx)
+{
+        if (fflush(stdout) == 0 && !ferror(stdout))
+                return CEL_HANDLED;
+        cel_stop(cel_ctx_runtime(ctx)); /* or else the broker would redeliver immediately, without end */
+        return CEL_REQUEUE;
+}
+
 /* One write for many events: a database would be here. What is returned settles them all. */
 static int on_events(cel_ctx *ctx, const cel_notification *const *events, unsigned n, void *arg)
 {
-        (void)ctx, (void)arg;
+        (void)arg;
         printf("%u %s events, from %s to %s\n", n, events[0]->priority, events[0]->timestamp,
                events[n - 1]->timestamp);
-        return fflush(stdout) == 0 ? CEL_HANDLED : CEL_REQUEUE;
+        return flush_or_stop(ctx);
 }
 
 static int on_failures(cel_ctx *ctx, const cel_notification *const *events, unsigned n, void *arg)
 {
-        (void)ctx, (void)arg;
+        (void)arg;
         for (unsigned i = 0; i < n; i++)
                 printf("failed: %s at %s\n", events[i]->event_type, events[i]->publisher_id);
-        return CEL_HANDLED;
+        return flush_or_stop(ctx);
 }
 
 static int listen_until_stopped(cel_ctx *ctx, void *url)
@@ -38,15 +46,17 @@ static int listen_until_stopped(cel_ctx *ctx, void *url)
                                                            .batch_size = 100,
                                                            .batch_timeout_ms = 1000};
         cel_auto(cel_transport) *bus = NULL;
+        cel_future *stop = cel_stop_future(ctx); /* SIGTERM or ^C */
         cel_notification_listener *listener;
 
         int r = cel_transport_open(ctx, url, &bus);
         if (r >= 0)
                 r = cel_notification_listener_open(ctx, bus, &options, &listener);
-        if (r < 0)
-                return r;
-        cel_await(ctx, cel_stop_future(ctx), NULL); /* SIGTERM or ^C */
-        return cel_notification_listener_close(ctx, listener);
+        if (r >= 0) {
+                cel_await(ctx, stop, NULL);
+                r = cel_notification_listener_close(ctx, listener);
+        }
+        return ferror(stdout) ? cel_fail(ctx, CEL_EIO, "cannot write to standard output") : r;
 }
 
 int main(int argc, char **argv)

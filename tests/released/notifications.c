@@ -8,25 +8,32 @@
 /* Runs in a task of its own: while it waits for something, others run. */
 static int on_notification(cel_ctx *ctx, const cel_notification *n, void *arg)
 {
-        (void)ctx, (void)arg;
+        (void)arg;
         printf("%s %s %s\n", n->timestamp, n->event_type, n->publisher_id);
-        return fflush(stdout) == 0 ? CEL_HANDLED : CEL_REQUEUE;
+        if (fflush(stdout) == 0 && !ferror(stdout))
+                return CEL_HANDLED;
+        cel_stop(cel_ctx_runtime(ctx)); /* or else the broker would redeliver immediately, without end */
+        return CEL_REQUEUE;
 }
 
 static int listen_until_stopped(cel_ctx *ctx, void *url)
 {
-        cel_notification_listener_options options = {
-                .exchange = "nova", .pool = "example", .on_notification = on_notification};
+        cel_notification_listener_options options = {.exchange = "nova",
+                                                     .pool = "example",
+                                                     .allow_requeue = true,
+                                                     .on_notification = on_notification};
         cel_auto(cel_transport) *bus = NULL;
+        cel_future *stop = cel_stop_future(ctx); /* SIGTERM or ^C */
         cel_notification_listener *listener;
 
         int r = cel_transport_open(ctx, url, &bus);
         if (r >= 0)
                 r = cel_notification_listener_open(ctx, bus, &options, &listener);
-        if (r < 0)
-                return r;
-        cel_await(ctx, cel_stop_future(ctx), NULL); /* SIGTERM or ^C */
-        return cel_notification_listener_close(ctx, listener);
+        if (r >= 0) {
+                cel_await(ctx, stop, NULL);
+                r = cel_notification_listener_close(ctx, listener);
+        }
+        return ferror(stdout) ? cel_fail(ctx, CEL_EIO, "cannot write to standard output") : r;
 }
 
 int main(int argc, char **argv)

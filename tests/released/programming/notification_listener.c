@@ -10,10 +10,12 @@ static int on_notification(cel_ctx *ctx, const cel_notification *n, void *unused
 {
         const char *disk = json_string_value(json_object_get(n->payload, "disk"));
 
-        (void)ctx, (void)unused;
+        (void)unused;
         printf("%s from %s: %s\n", n->event_type, n->publisher_id, disk ? disk : "no disk");
-        /* The broker forgets it, or brings it again. */
-        return fflush(stdout) == 0 ? CEL_HANDLED : CEL_REQUEUE;
+        if (fflush(stdout) == 0 && !ferror(stdout))
+                return CEL_HANDLED;
+        cel_stop(cel_ctx_runtime(ctx)); /* or else the broker would redeliver immediately, without end */
+        return CEL_REQUEUE;
 }
 
 static int listen_until_stopped(cel_ctx *ctx, void *url)
@@ -27,10 +29,11 @@ static int listen_until_stopped(cel_ctx *ctx, void *url)
         int r = cel_transport_open(ctx, url, &bus);
         if (r >= 0)
                 r = cel_notification_listener_open(ctx, bus, &options, &listener);
-        if (r < 0)
-                return r;
-        cel_await(ctx, stop, NULL);
-        return cel_notification_listener_close(ctx, listener);
+        if (r >= 0) {
+                cel_await(ctx, stop, NULL);
+                r = cel_notification_listener_close(ctx, listener);
+        }
+        return ferror(stdout) ? cel_fail(ctx, CEL_EIO, "cannot write to standard output") : r;
 }
 
 int main(int argc, char **argv)
