@@ -44,6 +44,20 @@ class Podman:
         """What a container prints that ends by itself."""
         return self.say('run', *RESTRICTED, *arguments)
 
+    def queues_of_the_default_bus(self):
+        """Publish to bus:// in a container with default options, and return the queues that the bus then has."""
+        options = [option for option in RESTRICTED if not option.startswith(('--read-only', '--passwd'))]
+        port = process.free_port()
+        config = Mounted(bridge_yaml=f'''
+transport: bus://
+http: {{listen: "127.0.0.1:{port}"}}
+routes: [{{name: orders, from: {{http: /orders}}, to: {{queue: orders}}}}]''')
+        container = self.say('run', '--detach', *options, f'--volume={config.path}:/etc/celadon:ro', 'celadon').strip()
+        subprocess.run(['curl', '--silent', '--fail', '--retry', '5', '--retry-connrefused', '--json', '{}', f'http://127.0.0.1:{port}/orders'], check=True)
+        listed = self.say('exec', container, 'celadon', 'bus', 'ls', '--json', '--url', 'bus:///.local/state/celadon/bus.db')
+        self.say('stop', container)
+        return [json.loads(line) for line in listed.splitlines()]
+
     def spawn(self, *arguments, **options):
         """Start a container, as a process that ends with it."""
         return process.spawn([*self._command, 'run', *RESTRICTED, *arguments], stdin=subprocess.DEVNULL, **options)

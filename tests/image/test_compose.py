@@ -66,3 +66,4 @@ def test_the_curl_of_compose_yaml_reaches_the_api_through_the_image(built, bus):
         assert ': ready' in built.run('celadon', 'top', '--ready', f'--admin=127.0.0.1:{admin_port}')
         assert bridge.drain() == 0
     built.run('--volume=celadon-data:/var/lib/celadon', '--entrypoint=touch', 'celadon', '/var/lib/celadon/bus.db')  # a new volume is writable
+    assert [queue['ready'] for queue in built.queues_of_the_default_bus()] == [1]

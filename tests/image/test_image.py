@@ -149,6 +149,10 @@ def test_a_dead_letter_that_the_broker_does_not_take_waits_until_there_is_a_plac
     assert json.loads(stored)['ready'] == 1
 
 
+def test_the_default_bus_of_the_readme_stores_an_order(podman):
+    assert [queue['ready'] for queue in podman.queues_of_the_default_bus()] == [1]
+
+
 def test_other_commands_run_too_and_have_jq_and_character_sets(podman):
     """Both are files that no program of the image is linked with."""
     message = {'routing_key': 'q', 'content_type': 'application/json; charset=iso-8859-15',
