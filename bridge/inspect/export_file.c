@@ -93,7 +93,7 @@ static const char little_endian[] = "\xFF\xFE", big_endian[] = "\xFE\xFF", utf8_
 /* UTF-16 without a byte order mark shows in the zero byte of its first character. */
 void bridge_export_rewind(bridge_export_reader *reader)
 {
-        char first[2] = "??";
+        char first[2] = {'?', '?'};
 
         rewind(reader->file);
         reader->utf16_bom = NULL;

@@ -352,7 +352,7 @@ static bool joins_batch(const rabbit_binding *b, cel_time now)
 static int renew_batch(cel_ctx *ctx, rabbit *bus, rabbit_binding *first, cel_time now)
 {
         rabbit_binding *members[BATCH_MAX] = {first};
-        cel__amqp_binding batch[BATCH_MAX];
+        cel__amqp_binding batch[BATCH_MAX] = {0};
         unsigned n = 1;
 
         cel__list_for_each (node, &bus->bindings) {
