@@ -232,7 +232,8 @@ class Bridge:
 
     def close(self):
         """End it if it still runs."""
-        process.end(self._process)
+        writes_counters = 'CELADON_COVERAGE' in os.environ  # only a regular exit writes the counters of tools/coverage
+        process.end(self._process, signal.SIGTERM if writes_counters else None, seconds=2)
         self._reader.join()
 
     def _take_line(self, line):
