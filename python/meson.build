@@ -1,5 +1,6 @@
 # Celadon for Python. build/python is a folder for sys.path; without Python's headers there is nothing in it.
-python = import('python').find_installation('/usr/bin/python3', required: get_option('python'))
+# The system's Python is preferred, because other interpreters on the path do not see the system's oslo.messaging.
+python = import('python').find_installation(fs.exists('/usr/bin/python3') ? '/usr/bin/python3' : 'python3', required: get_option('python'))
 if not python.found()
         subdir_done()
 endif

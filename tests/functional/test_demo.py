@@ -3,6 +3,7 @@
 
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -16,8 +17,8 @@ TOOLS = Path(__file__).parents[2] / 'tools'
 def test_the_demo_delivers_survives_an_outage_and_replays_and_leaves_nothing(transport, request):
     bus = request.getfixturevalue('bus') if transport == 'rabbit' else None
     groups = 'build,demo,demo-rabbit' if bus else 'build,demo'
-    done = subprocess.run([TOOLS / 'fresh', groups, TOOLS / 'demo', *([bus.url()] if bus else [])], capture_output=True, text=True,
-                          timeout=10 * PATIENCE_S, check=False)
+    done = subprocess.run([TOOLS / 'fresh', groups, sys.executable, TOOLS / 'demo', *([bus.url()] if bus else [])], capture_output=True,
+                          text=True, timeout=10 * PATIENCE_S, check=False)
     assert (done.returncode, done.stderr) == (0, ''), done.stdout
     assert re.findall(r'API: POST /orders {"order": (\d)} -> (\d+)', done.stdout) == [('1', '200'), ('2', '200'), ('3', '422'), ('3', '200')]
     assert re.search(r'dead-letters list bridge.yaml\n(.*\n)?.*422.*unknown currency', done.stdout)
