@@ -208,7 +208,7 @@ int bridge_check_apis(cel_ctx *ctx, const bridge_config *config, bridge_findings
 
 /* --- Where requests come in ------------------------------------------------------------------- */
 
-/* So answers a bridge to a request that is for none of its routes. */
+/* A bridge returns a problem document. No route accepts OPTIONS, and the bridge does not count this request: see inbound/incoming.c. */
 static bool is_bridge(cel_ctx *ctx, const char *url)
 {
         cel_auto(cel_http_response) *response = NULL;
@@ -217,7 +217,8 @@ static bool is_bridge(cel_ctx *ctx, const char *url)
         int r = cel_http_client_open(ctx, NULL, &client);
 
         if (r >= 0)
-                r = cel_http_send(ctx, client, &(cel_http_request){.method = "GET", .url = url}, &response);
+                r = cel_http_send(ctx, client, &(cel_http_request){.method = "OPTIONS", .url = url},
+                                  &response);
         const char *type = r >= 0 ? cel_http_response_header(response, "Content-Type") : NULL;
         return type && strcmp(type, "application/problem+json") == 0;
 }
