@@ -47,7 +47,7 @@ typedef struct cel_rpc_options {
         /* How often to try again: attempts to connect, each to one host, and to send what may have been lost with a
          * connection; the server recognises what it has had already. Default: CEL_RETRY_FOREVER. */
         int retry;
-        cel_choice mandatory;  /* fail with CEL_EUNROUTABLE at once when nobody listens; default: no */
+        cel_choice mandatory;  /* CEL_EUNROUTABLE without a queue; ignored with fanout; default: no */
         cel_choice fanout;     /* a cast to every server of the topic; default: no */
         const json_t *context; /* an object: the caller's context, who asks and the like */
         /* What is made of arguments and context before they are sent, and of the result. A client's must live as long as

@@ -225,7 +225,7 @@ CEL_API int cel_rpc_server_drain(cel_ctx *ctx, cel_rpc_server *server);
 CEL_API void cel_rpc_server_reset(cel_rpc_server *server);
 
 /* Begin no request any more, until cel_rpc_server_resume(); handlers that run go on. The bus sends no more than it may send
- * ahead, `concurrency` and 64: those wait here, pings too, and what is beyond them is the bus's to give to other servers. What
+ * ahead, `concurrency` and 64 for each queue: those wait here, pings too, and what is beyond them is the bus's to give to other servers. What
  * waits is as ever dropped when its caller has given up, given back after 5 minutes, and given back by a stop. Casts that
  * would be given back after 5 minutes get a handler all the same, if there is a place: they would come again at once, and
  * after some times brokers drop what is given back (RabbitMQ's delivery limit). Holds from the first start on and over others.

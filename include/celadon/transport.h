@@ -164,7 +164,7 @@ CEL_API void cel_transport_forget_queue(cel_transport *transport, const cel_queu
 
 /* Look at a queue, whoever's it is; nothing is changed.
  * Waits:  for the bus, the deadline or cancellation.
- * Errors: CEL_ENOTFOUND (there is none), CEL_EACCESS (locked: another connection's own), and as cel_transport_declare_queue(). */
+ * Errors: CEL_ENOTFOUND (there is none), CEL_EBUSY (exclusive to another connection), and as cel_transport_declare_queue(). */
 CEL_API int cel_transport_inspect_queue(cel_ctx *ctx, cel_transport *transport, const char *name,
                                         cel_queue_state *ret_state);
 
@@ -189,8 +189,8 @@ CEL_API int cel_transport_refuses_transient(cel_ctx *ctx, cel_transport *transpo
  * amqp_durable_queues or rabbit_quorum_queue? Never waits. */
 CEL_API bool cel_transport_is_durable(const cel_transport *transport);
 
-/* What the bus refused when the last call on this ctx failed; its error text says the same in a sentence. NULL: the failure
- * was something else. CEL_EFULL comes with a refusal if an operator has to act, as for the full disk of bus://, and without one for
+/* What RabbitMQ refused when the last call on this ctx failed. NULL for another failure, such as a missing queue on bus://
+ * or memory://. CEL_EFULL comes with a refusal if an operator has to act, as for the full disk of bus://, and without one for
  * RabbitMQ's alarms and the library's own limits. Borrowed: valid until the next failure on this ctx. */
 CEL_API const cel_refusal *cel_refusal_of(const cel_ctx *ctx);
 
