@@ -390,6 +390,20 @@ CASE(who_looks_for_what_is_not_there_is_told)
         EXPECT_CODE(cel_transport_inspect_exchange(s->ctx, s->bus, name), CEL_ENOTFOUND);
 }
 
+CASE(only_rabbitmq_has_a_refusal_for_a_missing_queue)
+{
+        const cel_queue queue = {.name = suite_name("missing"), .passive = true};
+
+        EXPECT_CODE(cel_transport_declare_queue(s->ctx, s->bus, &queue), CEL_ENOTFOUND);
+        const cel_refusal *refusal = cel_refusal_of(s->ctx);
+
+        if (strncmp(s->url, "rabbit:", strlen("rabbit:")) == 0)
+                EXPECT(refusal && refusal->what == CEL_REFUSED_QUEUE &&
+                       strcmp(refusal->queue, queue.name) == 0);
+        else
+                EXPECT(!refusal);
+}
+
 CASE(an_exchange_is_found_whatever_its_settings)
 {
         const char *exchange = suite_name("exchange");

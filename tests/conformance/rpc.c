@@ -209,6 +209,43 @@ CASE(a_cast_reaches_one_server_and_a_fanout_all)
         end(s, &v);
 }
 
+CASE(a_fanout_cast_ignores_mandatory)
+{
+        cel_rpc_options options = {.mandatory = CEL_YES};
+        service v;
+
+        serve(s, &v, 0);
+        EXPECT_CODE(cel_rpc_cast(s->ctx, v.client, &options, "note", NULL), CEL_EUNROUTABLE);
+        options.fanout = CEL_YES;
+        for (int i = 0; i < 3; i++) /* the second cast declares the fanout exchange */
+                EXPECT_CODE(cel_rpc_cast(s->ctx, v.client, &options, "note", NULL), 0);
+        end(s, &v);
+}
+
+CASE(a_paused_server_holds_the_prefetch_count_of_each_queue)
+{
+        enum { CONCURRENCY = 4, PREFETCH = CONCURRENCY + 64, CASTS = PREFETCH + 2, QUEUES = 3 };
+        const cel_rpc_options destinations[QUEUES] = {{0}, {.server = "h1"}, {.fanout = CEL_YES}};
+        service v;
+
+        serve(s, &v, 1);
+        cel_rpc_server *server = v.servers[0];
+
+        EXPECT_CODE(cel_rpc_server_drain(s->ctx, server), 0); /* only a start sets the prefetch count */
+        cel_rpc_server_set_concurrency(server, CONCURRENCY);
+        cel_rpc_server_pause(server);
+        EXPECT_CODE(cel_rpc_server_start(s->ctx, server), 0);
+        for (int i = 0; i < QUEUES * CASTS; i++)
+                EXPECT_CODE(cel_rpc_cast(s->ctx, v.client, &destinations[i % QUEUES], "note", NULL), 0);
+        while (cel_rpc_server_get_stats(server).waiting < QUEUES * PREFETCH)
+                EXPECT_CODE(cel_sleep_ms(s->ctx, 1), 0);
+        await_messages(s, v.target.topic, CASTS - PREFETCH);
+        EXPECT(cel_rpc_server_get_stats(server).waiting == QUEUES * PREFETCH && v.noted == 0);
+        cel_rpc_server_resume(server);
+        await_notes(s, &v, QUEUES * CASTS);
+        end(s, &v);
+}
+
 static int call_wait(cel_ctx *ctx, void *arg)
 {
         service *v = arg;

@@ -5,6 +5,7 @@
  *     refusal_probe declare URL    declare 20 queues at once, every fourth of them neither durable nor exclusive
  *     refusal_probe large URL      publish 100 messages at once to queue "q", one of them with 17 MB
  *     refusal_probe reply URL      call a method whose result has 17 MB
+ *     refusal_probe inspect URL    inspect the queue "q"
  *     refusal_probe held URL       consume "q", hold the first message for 3 s, and settle what comes */
 #include <celadon/celadon.h>
 
@@ -139,10 +140,18 @@ static int held(cel_ctx *ctx, probe *p)
         return r < 0 ? r : cel_consumer_close(ctx, consumer);
 }
 
+static int inspect(cel_ctx *ctx, probe *p)
+{
+        cel_queue_state state;
+
+        puts(cel_error_name(cel_transport_inspect_queue(ctx, p->bus, "q", &state)));
+        return 0;
+}
+
 static const struct {
         const char *name;
         int (*run)(cel_ctx *ctx, probe *p);
-} verbs[] = {{"declare", declare}, {"large", large}, {"reply", reply}, {"held", held}};
+} verbs[] = {{"declare", declare}, {"large", large}, {"reply", reply}, {"held", held}, {"inspect", inspect}};
 
 static int run(cel_ctx *ctx, void *arg)
 {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the newest RabbitMQ refuses, through the program `refusal_probe`: what it does is in refusal_probe.c."""
+"""What RabbitMQ refuses, through the program `refusal_probe`: what it does is in refusal_probe.c."""
 
 import os
 import subprocess
@@ -50,3 +50,9 @@ def test_a_message_that_was_held_for_too_long_comes_again(newest_bus):
         broker.evaluate(f'application:set_env(rabbit, consumer_timeout, {timeout})')
     assert [lines[0], *lines[-2:]] == ['a CEL_ECLOSED', 'a CEL_OK', 'b CEL_OK']
     assert 'TRANSPORT-DOWN' not in log
+
+
+def test_the_exclusive_queue_of_another_connection_is_busy(bus):
+    with bus.channel() as channel:
+        channel.queue_declare('q', exclusive=True)
+        assert probe('inspect', bus.url())[0] == ['CEL_EBUSY']
