@@ -233,10 +233,16 @@ TEST(a_key_at_the_wrong_place_is_told_where_it_belongs)
 {
         static const bad_snippet snippets[] = {
                 {ROUTE("timeout: 3s"), "f:4:1: unknown key \"timeout\" in a route; it belongs in \"to\"\n"},
-                {ROUTE("context: true"), "f:4:1: unknown key \"context\" in a route; it belongs in \"to\"\n"},
-                {ROUTE("url: 'http://h/'"), "f:4:1: unknown key \"url\" in a route; it belongs in \"to\"\n"},
+                {ROUTE("context: true"),
+                 "f:4:1: unknown key \"context\" in a route; it belongs in \"from.rpc\" or \"to\"\n"},
+                {ROUTE("url: 'http://h/'"),
+                 "f:4:1: unknown key \"url\" in a route; it belongs in \"to\" or \"to.proxy\"\n"},
+                {ROUTE("exchange: e"),
+                 "f:4:1: unknown key \"exchange\" in a route; it belongs in \"from.notifications\" or \"from.binding\" or \"from.rpc\"\n"},
+                {"url: x\n" ROUTE(""),
+                 "f:1:1: unknown key \"url\" at the top; it belongs in \"http\" or \"routes.to\" or \"routes.to.proxy\"\n"},
                 {ROUTE("pool: p"),
-                 "f:4:1: unknown key \"pool\" in a route; it belongs in \"notifications\"\n"},
+                 "f:4:1: unknown key \"pool\" in a route; it belongs in \"from.notifications\"\n"},
         };
 
         CHECK_REFUSED(snippets);

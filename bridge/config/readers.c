@@ -24,6 +24,20 @@ static void free_key(void *key)
         bridge_signing_key_free(key);
 }
 
+static bool reserve_warning(bridge_config *config)
+{
+        if (config->warnings_n < config->warnings_capacity)
+                return true;
+        size_t capacity = 2 * config->warnings_capacity + 1;
+        char **warnings = realloc(config->warnings, capacity * sizeof(*warnings));
+
+        if (!warnings)
+                return false;
+        config->warnings = warnings;
+        config->warnings_capacity = capacity;
+        return true;
+}
+
 void bridge_warn_node(bridge_decoder *d, const bridge_yaml_node *node, const char *format, ...)
 {
         char warning[BRIDGE_FINDING_BYTES];
@@ -33,8 +47,10 @@ void bridge_warn_node(bridge_decoder *d, const bridge_yaml_node *node, const cha
         va_start(arguments, format);
         vsnprintf(warning + n, sizeof(warning) - n, format, arguments);
         va_end(arguments);
-        if (d->config->warnings_n < BRIDGE_CONFIG_ERRORS_MAX)
+        if (reserve_warning(d->config))
                 bridge_put_text(d, &d->config->warnings[d->config->warnings_n++], warning);
+        else
+                d->out_of_memory = true;
 }
 
 void bridge_put_default(bridge_decoder *d, char **target, const char *text)

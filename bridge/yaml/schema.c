@@ -8,6 +8,8 @@
 enum {
         KEYS_MAX = 32,            /* of a section, that are suggested */
         TEXT_BYTES_DEFAULT = 255, /* what AMQP allows for a name */
+        SECTION_PATH_BYTES = 64,
+        HOMES_BYTES = 400, /* of the list of sections that have a misplaced key */
 };
 
 bool bridge_all_well(const bridge_decoder *d, unsigned errors_before)
@@ -120,18 +122,37 @@ static const bridge_schema_field *meant_field(const bridge_schema_section *secti
         return meant ? find_field(section, meant) : NULL;
 }
 
-/* The nearest section inside of this one that has such a key; NULL if none does. */
-static const bridge_schema_section *find_home(const bridge_schema_section *section, const char *key)
+/* Does a section inside of this section have such a key? */
+static bool has_home(const bridge_schema_section *section, const char *key)
 {
-        const bridge_schema_section *home = NULL;
+        for (size_t i = 0; i < section->fields_n; i++) {
+                const bridge_schema_section *inner = section->fields[i].section;
 
-        for (size_t i = 0; i < section->fields_n && !home; i++)
-                if (section->fields[i].section && find_field(section->fields[i].section, key))
-                        home = section->fields[i].section;
-        for (size_t i = 0; i < section->fields_n && !home; i++)
-                if (section->fields[i].section)
-                        home = find_home(section->fields[i].section, key);
-        return home;
+                if (inner && (find_field(inner, key) || has_home(inner, key)))
+                        return true;
+        }
+        return false;
+}
+
+/* Append the dotted path of each inner section that has the key. `prefix` is the path of `section`. */
+static void list_homes(const bridge_schema_section *section, const char *prefix, const char *key,
+                       char homes[static HOMES_BYTES])
+{
+        for (size_t i = 0; i < section->fields_n; i++) {
+                const bridge_schema_field *field = &section->fields[i];
+                /* Without a mapping, section_of() returns the usual section. */
+                const bridge_schema_section *inner = field->section_of ? field->section_of(NULL)
+                                                                       : field->section;
+                size_t used = strlen(homes);
+                char path[SECTION_PATH_BYTES];
+
+                if (!inner || snprintf(path, sizeof(path), "%s%s%s", prefix, *prefix ? "." : "",
+                                       field->key) >= SECTION_PATH_BYTES)
+                        continue;
+                if (find_field(inner, key))
+                        snprintf(homes + used, HOMES_BYTES - used, "%s\"%s\"", used > 0 ? " or " : "", path);
+                list_homes(inner, path, key, homes);
+        }
 }
 
 /* The advice for a key that users guess, in any letter case; NULL if there is none. */
@@ -154,18 +175,19 @@ static const char *find_advice(const bridge_guess *guess, const char *key)
 static void report_unknown_key(bridge_decoder *d, const bridge_schema_section *section,
                                const bridge_yaml_node *key)
 {
-        const bridge_schema_section *home = find_home(section, key->text);
         const bridge_schema_field *meant = meant_field(section, key->text);
         const char *advice = find_advice(d->guesses, key->text);
-        char fix[512] = ". Known keys: ";
+        char fix[512] = ". Known keys: ", homes[HOMES_BYTES] = "";
 
+        if (has_home(section, key->text))
+                list_homes(section, "", key->text, homes);
         for (size_t i = 0, used = strlen(fix); i < section->fields_n && used < sizeof(fix); i++)
                 used += (size_t)snprintf(fix + used, sizeof(fix) - used, "%s%s", i > 0 ? ", " : "",
                                          section->fields[i].key);
         if (advice)
                 snprintf(fix, sizeof(fix), "; %s", advice);
-        else if (home)
-                snprintf(fix, sizeof(fix), "; it belongs %s", home->where);
+        else if (*homes)
+                snprintf(fix, sizeof(fix), "; it belongs in %s", homes);
         else if (meant)
                 snprintf(fix, sizeof(fix), ", did you mean \"%s\"?", meant->key);
         bridge_report_node(d->report, key, "unknown key %s %s%s", bridge_quote(key->text).text,
@@ -188,7 +210,7 @@ static bool is_misspelt(const bridge_schema_section *section, const bridge_yaml_
                         const bridge_schema_field *field)
 {
         for (const bridge_yaml_node *child = node->first; child; child = child->next)
-                if (!find_field(section, child->key->text) && !find_home(section, child->key->text) &&
+                if (!find_field(section, child->key->text) && !has_home(section, child->key->text) &&
                     meant_field(section, child->key->text) == field)
                         return true;
         return false;
