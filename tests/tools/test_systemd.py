@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """systemd has nothing against our unit, and holds it for well enclosed."""
 import re
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -49,6 +50,20 @@ def test_systemctl_does_with_it_what_the_documentation_says(unit, tmp_path):
         done = subprocess.run(['systemctl', f'--root={tmp_path}', verb, 'celadon-bridge@nova'], capture_output=True, text=True, check=False)
         assert done.returncode == 0 or f"Verb '{verb}' cannot be used with --root=" in done.stderr, done
     assert (folder / 'multi-user.target.wants/celadon-bridge@nova.service').is_symlink()
+
+
+@pytest.mark.parametrize('config, environment, is_skipped', [
+    ('client_key: /run/credentials/unit/key', {}, True),
+    ('client_key: "{env:KEY}"', {'KEY': '/run/credentials/unit/key'}, True),
+    ('client_key: /run/credentials/unit/key', {'CREDENTIALS_DIRECTORY': '/run/credentials/unit'}, False),
+    ('secrets: credential:key  # /run/credentials/unit/key', {}, False)])
+def test_a_reload_skips_the_check_only_for_the_path_of_a_hidden_credential(tmp_path, config, environment, is_skipped):
+    """`false` is a check that fails. tests/soak/test_payments.py reloads with a real systemd."""
+    (tmp_path / 'shop.yaml').write_text(config)
+    command = re.findall('^ExecReload=(.*)', UNIT.read_text().replace('\\\n', ' '), re.MULTILINE)[-1]
+    command = command.replace('$$', '$').replace('@bindir@/celadon', 'false').replace('/etc/celadon/%i', f'{tmp_path}/shop')
+    done = subprocess.run(shlex.split(command), env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, 'skipped the check' in done.stdout) == (0 if is_skipped else 1, is_skipped)
 
 
 def test_the_unit_encloses_the_bridge(unit):
