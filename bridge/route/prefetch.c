@@ -6,6 +6,7 @@
 #include "bridge/config/transport_url.h"
 
 #include <limits.h>
+#include <stdlib.h>
 
 static unsigned within(unsigned n, unsigned min, unsigned max)
 {
@@ -78,9 +79,70 @@ void bridge_warn_of_lower_prefetch(const bridge_route *old, const bridge_route *
                 cel_warn(
                         NULL, "BRIDGE-ORDER-PREFETCH",
                         "route=%s the reload has lowered the prefetch count from %u to %u, so a quorum queue "
-                        "may reorder the waiting events at the next reload, restart or reconnect: avoid these "
+                        "may reorder the waiting events at the next reload, restart or reconnect: avoid these, even a rollback, "
                         "until the queue is empty, and then set \"prefetch: %u\" in the route; if the queue was empty, ignore this warning",
                         route->config->name, before, now, before);
                 return;
         }
+}
+
+/* --- The counts of a configuration that is not running ---------------------------------------- */
+
+typedef struct queue_visit {
+        bridge_ordered_queue queue;
+        bridge_ordered_queue_fn *fn;
+        void *arg; /* borrowed */
+} queue_visit;
+
+static int visit_queue(const char *name, void *arg)
+{
+        queue_visit *visit = arg;
+
+        visit->queue.name = name;
+        return visit->fn(&visit->queue, visit->arg);
+}
+
+static int visit_route(const bridge_route *route, bridge_ordered_queue_fn *fn, void *arg)
+{
+        const bridge_source_config *from = &route->config->from;
+        int r = 0;
+
+        for (size_t i = 0; i < from->transport->brokers_n && r == 0; i++) {
+                const bridge_ordered_queue queue = {.route = route->config,
+                                                    .broker = &from->transport->brokers[i],
+                                                    .prefetch = bridge_ordered_prefetch(route, i)};
+
+                if (queue.prefetch > 0)
+                        r = bridge_source_each_queue(from, visit_queue, &(queue_visit){queue, fn, arg});
+        }
+        return r;
+}
+
+int bridge_each_ordered_queue(const bridge_config *config, bridge_ordered_queue_fn *fn, void *arg)
+{
+        if (config->routes_n == 0)
+                return 0;
+        cel_auto_free bridge_route *routes = calloc(config->routes_n, sizeof(*routes));
+        bridge_names servers = {0};
+        int r = 0;
+
+        if (!routes)
+                return CEL_ENOMEM;
+        /* Group the routes by server as a running bridge does, because a shared rate limit lowers their counts. */
+        for (size_t i = 0; i < config->routes_n && r == 0; i++) {
+                bridge_route *route = &routes[i];
+
+                route->config = config->routes[i];
+                r = bridge_server_get(&servers, route->config->to.url, &route->config->to.connect,
+                                      &route->server);
+                if (r == 0) {
+                        route->neighbour = route->server->routes;
+                        route->server->routes = route;
+                }
+        }
+        for (size_t i = 0; i < config->routes_n && r == 0; i++)
+                r = visit_route(&routes[i], fn, arg);
+        for (size_t i = 0; i < config->routes_n && routes[i].server; i++)
+                bridge_server_put(&servers, routes[i].server);
+        return r;
 }

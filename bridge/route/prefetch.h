@@ -20,4 +20,18 @@ unsigned bridge_ordered_prefetch(const bridge_route *route, size_t i);
 /* Log a warning if a reload replaces the ordered route `old` with a route that prefetches fewer events. */
 void bridge_warn_of_lower_prefetch(const bridge_route *old, const bridge_route *route);
 
+/* A RabbitMQ queue that an ordered route consumes. All pointers are borrowed. */
+typedef struct bridge_ordered_queue {
+        const bridge_route_config *route;
+        const bridge_broker_config *broker;
+        const char *name;
+        unsigned prefetch;
+} bridge_ordered_queue;
+
+typedef int bridge_ordered_queue_fn(const bridge_ordered_queue *queue, void *arg);
+
+/* Call `fn` for each such queue, with the prefetch count that a bridge with this configuration would use.
+ * Errors: CEL_ENOMEM, or the first error of `fn`. */
+int bridge_each_ordered_queue(const bridge_config *config, bridge_ordered_queue_fn *fn, void *arg);
+
 #endif
