@@ -103,6 +103,7 @@ class Deployment:
     def install(self):
         for host in self.bridges:
             _install_package(host)
+        for host in *self.bridges, self.hosts['proxy']:
             host.run('cat >> /etc/ssl/certs/ca-certificates.crt', pathlib.Path(self.public_ca.ca).read_bytes())
         for host in self.nodes:  # all hosts share this machine's processors
             host.write('/etc/rabbitmq/rabbitmq-env.conf', f'SERVER_ADDITIONAL_ERL_ARGS="{FEW_THREADS}"\nCTL_ERL_ARGS="{FEW_THREADS} +sbwt none"\n')
@@ -165,7 +166,12 @@ class Deployment:
 
     def issue_certificate(self, host):
         """Put a certificate of the private CA into ~/production of a node or a bridge host."""
-        paths = self.private_ca.server(host.name if host in self.nodes else replaced('bridges.example.com'))
+        self.put_certificate(host, self.private_ca.server(self.subject(host)))
+
+    def subject(self, host):
+        return replaced('bridges.example.com') if host in self.bridges else host.name
+
+    def put_certificate(self, host, paths):
         for name, path in zip(('host.crt', 'host.key'), paths):
             host.write(f'{FOLDER}/{name}', pathlib.Path(path).read_text(), '0600')
 

@@ -26,7 +26,7 @@ SURGE_PER_S = 200  # of the account that has an incident, in addition to its sha
 WAIT_S_MAX, PAGE_S_MAX, STALL_S_MAX = 5, 300, 600
 STALLED = 'CeladonStrictRouteStalled'
 RUNBOOK = section('Events of a strict route wait', 'TROUBLESHOOTING.md')
-KEEP_PREVIOUS, EXPLAIN, PRINT_DEFINITIONS, IMPORT_DEFINITIONS, RELOAD, VERIFY_ROUTES = procedure('Change the configuration')
+KEEP_PREVIOUS, EXPLAIN, COMPARE_PREFETCH, PRINT_DEFINITIONS, IMPORT_DEFINITIONS, RELOAD, VERIFY_ROUTES = procedure('Change the configuration')
 DOCTOR, LIST_CONSUMERS, LIST_TARGETS = steps('Verify the deployment')
 CONSUMERS = ['orders\ttrue', 'orders\ttrue', 'payments\tfalse', 'payments\ttrue', 'payments.globex\tfalse', 'payments.globex\ttrue']
 

@@ -14,8 +14,8 @@ import amqp
 import pytest
 from customers import WEBHOOK_ACCOUNTS, Publisher
 from deployment import CONFIG, FOLDER, UNIT, assert_no_risk, deploy, install_program, procedure, replaced, steps
-from shop import (CONSUMERS, DOCTOR, EXPLAIN, FULL, KEEP_PREVIOUS, LIGHT_TRAFFIC_PER_S, LIST_TARGETS, RELOAD, STALL_S_MAX, STALLED, SURGE_PER_S,
-                  open_shop)
+from shop import (COMPARE_PREFETCH, CONSUMERS, DOCTOR, EXPLAIN, FULL, KEEP_PREVIOUS, LIGHT_TRAFFIC_PER_S, LIST_TARGETS, PRINT_DEFINITIONS, RELOAD,
+                  STALL_S_MAX, STALLED, SURGE_PER_S, open_shop)
 
 from parts import PATIENCE_S, Certificates, poll, process, program, released_program, value
 from parts.payments import BIG, COUNTS_AGE_S, DIVERT, DIVERT_QUEUE, FROZEN, SMALL_ACCOUNTS, big_route, recipe
@@ -28,6 +28,8 @@ PAYMENT_BYTES_MAX = 512 * 1024
 GUIDE, API = 'guides/payments.md', replaced('https://api.example.com')
 SILENCES = {'frozen_host': lambda host: host.frozen(), 'dropped_packets': lambda host: host.dropping_packets(),
             'frozen_process': lambda host: host.frozen(rf'system.slice/system-celadon\x2dbridge.slice/{UNIT}.service')}
+COUNT_DEAD_LETTERS, COMPARE_ROLLBACK, ROLL_BACK, VERIFY_ROLLBACK = procedure('Roll back a change')
+COUNT_MESSAGES, REPLAY = procedure('Recover dead-lettered payments')
 
 full_size_only = pytest.mark.skipif(not FULL, reason='depends on real durations; `make soak-payments` runs it')
 not_in_ci = pytest.mark.skipif(not FULL and 'CELADON_PROCEDURES' not in os.environ, reason='takes too long for CI; `make soak-payments` runs it')
@@ -341,6 +343,12 @@ def test_a_lost_majority_pages(deployment, survivor):
 # --- Changes of the configuration
 
 
+def wait_for_empty_queue(deployment):
+    for pause in 0, COUNTS_AGE_S:
+        time.sleep(pause)
+        poll(lambda: 'payments\t0' in deployment.run(COUNT_MESSAGES).splitlines(), 'an empty queue')
+
+
 @not_in_ci
 def test_a_reload_fails_only_for_an_invalid_file(deployment):
     def reload(old, new):
@@ -361,6 +369,11 @@ def test_a_reload_fails_only_for_an_invalid_file(deployment):
                                                    (secret, 'secrets: "credential:missing"', False, 1), (secret, secret, True, 0), (':8090', ':8091', True, 1)]:
                 assert reload(old, new) == succeeds, new
                 wait_for_pending(is_pending)
+        assert not any('skipped the check' in line for line in shop.log(host))
+        assert not reload('order_key:', '# /run/credentials/ in a comment\n    order_kye:')
+        assert reload(secret, f'secrets: "file:/run/credentials/{UNIT}.service/webhooks"')
+        wait_for_pending(0)
+        poll(lambda: any(f'skipped the check of {CONFIG}' in line for line in shop.log(host)), 'the note in the journal')
         assert reload(secret, f'{secret}, header: X-Mac, time: X-Time, signed: "{{body}}"')
         wait_for_pending(0)
         host.run(f'! celadon bridge check {CONFIG}')  # stricter than a reload
@@ -369,15 +382,13 @@ def test_a_reload_fails_only_for_an_invalid_file(deployment):
 
 @not_in_ci
 def test_a_wrong_order_key_is_noticed_and_its_dead_letters_are_recovered_in_order(deployment):
-    summary, roll_back = procedure('Roll back a change')
-    count, replay = procedure('Recover dead-lettered payments')
     with open_shop(deployment) as shop:
         payments = shop.payments
         with shop.traffic():
             deployment.run(KEEP_PREVIOUS, EXPLAIN)
             shop.roll_out(concurrency=64)
-            assert 'unprocessable' not in deployment.run(summary)
-            shop.reload(roll_back)
+            assert 'unprocessable' not in deployment.run(COUNT_DEAD_LETTERS, COMPARE_ROLLBACK)
+            shop.reload(ROLL_BACK)
             payments.wait_until_booked()
 
             payments.refused.add('second')
@@ -387,25 +398,104 @@ def test_a_wrong_order_key_is_noticed_and_its_dead_letters_are_recovered_in_orde
                 deployment.run(EXPLAIN)
             shop.reload(RELOAD)  # an operator who skips that step
             shop.surge('second', 200)
-            assert 'unprocessable' in deployment.run(summary)
-        for pause in 0, COUNTS_AGE_S:
-            time.sleep(pause)
-            poll(lambda: 'payments\t0' in deployment.run(count).splitlines(), 'an empty queue')
+            assert 'unprocessable' in deployment.run(COUNT_DEAD_LETTERS)
+        wait_for_empty_queue(deployment)
         shop.replayed = {found[1] for host in deployment.bridges for line in shop.log(host) if (found := re.search(r'DEAD-LETTER .* key=(\S+)', line))}
         assert len(shop.replayed) >= 400
         payments.refused.clear()
-        shop.reload(roll_back)
-        deployment.run(replay)
+        shop.reload(ROLL_BACK)
+        deployment.run(REPLAY)
         with shop.traffic():
             shop.surge('second', 20)
+
+
+@not_in_ci
+def test_a_lower_prefetch_is_noticed_and_its_rollback_keeps_the_order(deployment):
+    with open_shop(deployment) as shop:
+        with shop.traffic(LIGHT_TRAFFIC_PER_S):
+            deployment.run(KEEP_PREVIOUS, COMPARE_PREFETCH)
+            shop.payments.send_poison('second')
+            shop.surge('second', 100)
+            shop.edit(prefetch=16)
+            with pytest.raises(AssertionError, match='wrong .* from 5000 to 16'):
+                deployment.run(COMPARE_PREFETCH)
+            shop.reload(RELOAD)  # an operator who skips that step
+            poll(lambda: any(re.search('BRIDGE-ORDER-STALLED .* do not reload', line) for host in deployment.bridges for line in shop.log(host)), 'the stall')
+            with pytest.raises(AssertionError, match='wrong .* from 16 to 5000'):
+                deployment.run(COUNT_DEAD_LETTERS, COMPARE_ROLLBACK)
+            shop.repair()
+        wait_for_empty_queue(deployment)
+        shop.reload(ROLL_BACK)
+        shop.surge('second', 20)
+        shop.expect_health()
+
+
+@not_in_ci
+def test_a_rollback_unbinds_a_wrong_routing_key(deployment):
+    allow, unbind, deny = procedure('Unbind a routing key')
+    with open_shop(deployment) as shop, shop.traffic(LIGHT_TRAFFIC_PER_S):
+        deployment.run(KEEP_PREVIOUS)
+        shop.edit(**{'from': {'binding': {'exchange': 'amq.topic', 'keys': ['payment.#', 'refund.#'], 'queue': 'payments'}}})
+        deployment.run(EXPLAIN, COMPARE_PREFETCH)
+        shop.import_definitions()
+        shop.reload(RELOAD)
+
+        deployment.run(COUNT_DEAD_LETTERS, COMPARE_ROLLBACK)
+        shop.reload(ROLL_BACK)
+        deployment.run(PRINT_DEFINITIONS)
+        deployment.copy('definitions.json', deployment.bridges[0], deployment.nodes[0])
+        url, = re.findall(r'^risk .*"refund.#".* (\S+)$', deployment.run(VERIFY_ROLLBACK), re.MULTILINE)
+        deployment.run(allow, unbind, deny, URL=url)
+        with pytest.raises(AssertionError, match='error: 401'):
+            deployment.run(unbind, URL=url)
+        deployment.nodes[0].run('rabbitmqctl close_all_connections -p shop --global "a reconnect must not bind the key again"')
+        shop.expect_health()
+        with contextlib.closing(Publisher(deployment, deployment.nodes)) as publisher, pytest.raises(amqp.ChannelError, match='NO_ROUTE'):
+            poll(lambda: publisher.try_publish('refund.made', 'refund-1', '{}'), 'the reply of a node')
 
 
 # --- Routine procedures
 
 
 @not_in_ci
+@pytest.mark.parametrize('name', ['rabbit2', 'bridge2', 'proxy'])
+def test_a_wrong_certificate_is_not_installed(deployment, name):
+    host, ca = deployment.hosts[name], deployment.public_ca if name == 'proxy' else deployment.private_ca
+    subject, read_installed = deployment.subject(host), 'cat /etc/*/host.crt /etc/*/host.key'
+    correct, misnamed, installed = ca.server(subject), ca.server('other.test'), host.run(read_installed)
+    try:
+        for error, paths in {'hostname mismatch': misnamed, 'has expired': ca.server(subject, days=-1), 'differ': (correct[0], misnamed[1]),
+                             'verification failed': Certificates(process.make_folder()).server(subject)}.items():
+            deployment.put_certificate(host, paths)
+            with pytest.raises(AssertionError, match=f'(?s)on {host.name}, .*{error}'):
+                deployment.run(*procedure('Install the host certificates'))
+            assert host.run(read_installed) == installed
+    finally:
+        deployment.put_certificate(host, correct)
+
+
+@not_in_ci
+def test_the_request_through_the_proxy_fails_if_the_proxy_refuses_the_certificates(deployment):
+    def install(subject):
+        for host in deployment.bridges:
+            deployment.put_certificate(host, deployment.private_ca.server(replaced(subject)))
+            host.run(f'cp {FOLDER}/host.crt {FOLDER}/host.key /etc/nginx; systemctl restart nginx')
+
+    request, = procedure('Send a request through the proxy')
+    with open_shop(deployment):
+        install('bridge1')
+        try:
+            with pytest.raises(AssertionError, match='status 1:'):
+                deployment.run(request)
+        finally:
+            install('bridges.example.com')
+        assert deployment.run(request) == '404\n'
+
+
+@not_in_ci
 def test_the_ca_and_the_certificates_are_rotated(deployment):
     def reconnect():
+        deployment.run(*procedure('Send a request through the proxy'))
         deployment.nodes[0].run('rabbitmqctl close_all_connections -p shop --global "new connections verify the certificates"')
         shop.payments.send(WEBHOOK_ACCOUNTS + ['second'], SURGE_PER_S)
         shop.payments.wait_until_booked()
@@ -458,26 +548,30 @@ def test_a_node_is_replaced(deployment, names):
 @not_in_ci
 def test_a_restored_broker_lacks_only_the_undelivered_events(deployment):
     stop, list_delivered = procedure('Restore the broker from definitions')
-    with open_shop(deployment) as shop:
+    with open_shop(deployment, shrinks=True) as shop:
         payments = shop.payments
         payments.retried = (amqp.ChannelError,)
         with shop.traffic(LIGHT_TRAFFIC_PER_S):
+            poison = payments.send_poison('third')
+            shop.surge('third', 2)
+            skip_and_purge(shop, poison)
             payments.refused.add('second')
             shop.surge('second', 20)
             for node in deployment.nodes:
                 deployment.erase(node)
             deployment.run(stop)
             lost = {f'{account}-{number + 1}' for account, count in dict(payments.sent).items() for number in range(count)} - payments.booked_at.keys()
+            lost.remove(poison)
             payments.skipped.update(lost)
             payments.refused.clear()
             deployment.run(*steps('Start RabbitMQ'), *steps('Start the bridges'))
             shop.expect_health()
         poll(lambda: payments.sent_at.keys() - set(deployment.run(list_delivered).split()) == lost, 'a list that lacks exactly the lost events')
-        assert len(lost) >= 20
+        assert len(lost) >= 20 and f'{poison} skipped' in deployment.run(list_delivered).splitlines()
 
         payments.repeat(lost)
         poll(lambda: lost <= payments.booked_at.keys(), 'the repeated events')
-        payments.skipped.clear()
+        payments.skipped -= lost
         payments.send({name.partition('-')[0] for name in lost}, SURGE_PER_S)
 
 
