@@ -6,6 +6,7 @@
 #include "driver/driver.h"
 #include "driver/errands.h"
 #include "driver/predeclared.h"
+#include "driver/workers.h"
 #include "rt/ctx.h"
 #include "wire/compress.h"
 
@@ -30,6 +31,7 @@ struct cel_transport {
         unsigned holds;
         bool forbids_declarations;
         cel__list uses;       /* of cel__transport_use.node */
+        cel__list workers;    /* see workers.h */
         bool freed;           /* its owner has; whoever holds it last takes it down */
         cel_future *released; /* borrowed; complete when nobody holds it: somebody waits to close it */
         _Atomic(cel__transport_part *) part; /* its own owner */
@@ -55,6 +57,7 @@ int cel__transport_new(const cel__driver *driver, void *bus, cel__loop *loop, ce
                 return CEL_ENOMEM;
         *transport = (cel_transport){.driver = driver, .bus = bus, .loop = loop};
         cel__list_init(&transport->uses);
+        cel__list_init(&transport->workers);
         int r = cel__errands_new(transport, &transport->errands);
         if (r < 0) {
                 free(transport);
@@ -283,6 +286,11 @@ int cel__transport_leave(cel_ctx *ctx, cel__transport_use *use, int r)
 void cel__transport_forbid_declarations(cel_transport *transport)
 {
         transport->forbids_declarations = true;
+}
+
+cel__list *cel__transport_workers(cel_transport *transport)
+{
+        return &transport->workers;
 }
 
 int cel__transport_bind(cel_ctx *ctx, cel_transport *transport, const cel_queue *binding)

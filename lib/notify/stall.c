@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A worker is stalled if failing or hanging events have held all its handlers, or all its prefetch slots, for a minute. */
+#include "notify/worker.h"
+
+#include <celadon/log.h>
+
+enum { STALL_MS = 60 * 1000 };
+
+/* A slow first attempt within its deadline is ordinary work. */
+static bool is_stuck(const worker *w, const held_event *event, cel_time now)
+{
+        bool hangs = event->is_running &&
+                     now.ns > cel_time_add_ms(event->attempt_began, w->binding.attempt_ms).ns;
+
+        return (event->has_failed || hangs) && now.ns >= cel_time_add_ms(event->since, STALL_MS).ns;
+}
+
+static const char *remedy_for_stall(const worker *w, unsigned in_handlers)
+{
+        if (in_handlers < w->concurrency)
+                return "repair the retry queue or dead-letter queue that does not accept their copies";
+        if (w->binding.retry_queue)
+                return "restart the worker, and give each blocking call of the handler a timeout";
+        return "repair the handler or the service that it needs, reject the events that can never succeed, "
+               "or turn on retry_queue so that other events overtake failing events";
+}
+
+void stall_check(cel_ctx *ctx, worker *w)
+{
+        const cel_time now = cel_ctx_now(ctx);
+        unsigned in_handlers = 0, in_prefetch_slots = 0;
+
+        cel__list_for_each (node, &w->held) {
+                const held_event *event = cel__container(node, held_event, node);
+
+                if (is_stuck(w, event, now)) {
+                        in_handlers += event->is_running;
+                        in_prefetch_slots += !event->is_retry;
+                }
+        }
+        bool is_stalled = in_handlers >= w->concurrency || in_prefetch_slots >= w->concurrency;
+        if (is_stalled == w->is_stalled)
+                return;
+        w->is_stalled = is_stalled;
+        if (w->binding.on_stall)
+                w->binding.on_stall(is_stalled, w->arg);
+        if (is_stalled)
+                cel_error(
+                        ctx, "WORKER-STALLED",
+                        "queue %s: failing or hanging events have held every handler for a minute (concurrency %u), "
+                        "so all other events wait: %s",
+                        w->name, w->concurrency, remedy_for_stall(w, in_handlers));
+        else
+                cel_info(ctx, "WORKER-RESUMED", "queue %s: the worker is no longer stalled", w->name);
+}

@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A worker's queues and listeners. The listener of NAME owns the worker, and the worker owns the listener of NAME.retry. */
+#include "notify/worker.h"
+
+#include <celadon/log.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { STALL_CHECK_MS = 1000, RETRY_QUEUE_CHECK_MS = 5000, INSPECT_MS = 5000 };
+
+/* --- Upkeep ----------------------------------------------------------------------------------- */
+
+static int watch_for_stalls(cel_ctx *ctx, void *arg)
+{
+        while (cel_sleep_ms(ctx, STALL_CHECK_MS) >= 0)
+                stall_check(ctx, arg);
+        return 0;
+}
+
+/* Declare a deleted retry queue again. The transport then restores the consumer, and logs its failures until then. */
+static int watch_retry_queue(cel_ctx *ctx, void *arg)
+{
+        const worker *w = arg;
+        cel_queue_state state;
+
+        while (cel_sleep_ms(ctx, RETRY_QUEUE_CHECK_MS) >= 0)
+                if (!cel_notification_listener_consumes(w->retries) &&
+                    cel_transport_inspect_queue(ctx, w->transport, w->retry_queue, &state) == CEL_ENOTFOUND)
+                        copy_queue_restore(ctx, w->transport, w->retry_queue);
+        return 0;
+}
+
+/* --- Queues ----------------------------------------------------------------------------------- */
+
+/* The rule of the bridge's inbound routes, so that the order of the starts does not matter. */
+static int prepare_plain_queue(cel_ctx *ctx, const worker *w, const cel_queue *queue)
+{
+        cel_queue_state state;
+        int r = cel_transport_inspect_queue(ctx, w->transport, w->name, &state);
+
+        if (r != CEL_ENOTFOUND)
+                return r == CEL_EACCESS ? 0 : r; /* the user may still be allowed to consume */
+        if (queue->passive)
+                return cel_fail(
+                        ctx, r,
+                        "queue %s does not exist, and the worker's \"declare\" is off: check the name, "
+                        "or declare the queue first",
+                        w->name);
+        r = queue_declare_once(ctx, w->transport, *queue);
+        if (r >= 0)
+                cel_info(ctx, "WORKER-QUEUE-DECLARED",
+                         "queue %s was missing, and is now a durable queue of the broker's default type; "
+                         "for a quorum queue, declare the queue first, and turn off the worker's \"declare\"",
+                         w->name);
+        return r;
+}
+
+/* A failure of this check never affects the start. */
+static void warn_of_unread_retries(cel_ctx *ctx, const worker *w)
+{
+        cel_queue_state state;
+        CEL_WITHIN_MS(ctx, INSPECT_MS);
+
+        if (*w->retry_queue && cel_transport_inspect_queue(ctx, w->transport, w->retry_queue, &state) >= 0 &&
+            state.messages > 0)
+                cel_warn(ctx, "WORKER-RETRY-QUEUE-UNREAD",
+                         "queue %s has messages (%" PRIu32 "), which this worker does not consume: turn on "
+                         "retry_queue, or move the messages to queue %s with `celadon bus move`",
+                         w->retry_queue, state.messages, w->name);
+}
+
+/* Half of the handlers stay free for new events, even if each retry hangs until its deadline. */
+static int open_retries(cel_ctx *ctx, worker *w, const cel_notification_listener_options *source)
+{
+        const cel_queue queue = {.name = w->retry_queue, .passive = true};
+        const unsigned half = MAX(w->concurrency / 2, 1);
+        const cel_notification_listener_options options = {
+                .queues = &queue,
+                .queues_n = 1,
+                .queues_are_notifications = source->pool || source->queues_are_notifications,
+                .parse_on_demand = source->parse_on_demand,
+                .queues_on_demand = source->queues_on_demand,
+                .memory = source->memory,
+                .allow_requeue = true,
+                .concurrency = half,
+                .prefetch = half,
+                .on_notification = source->on_notification,
+                .arg = source->arg};
+        int r = copy_queue_declare(ctx, w->transport, w->retry_queue);
+
+        if (r >= 0)
+                r = listener_open_as(ctx, w->transport, &options,
+                                     (listener_role){.worker = w, .consumes_retries = true}, &w->retries);
+        return r < 0 ? r : cel_spawn(ctx, w->upkeep, "worker", watch_retry_queue, w, NULL);
+}
+
+/* The queue is `passive` and not `awaited`, so that a deleted queue fails the health check. */
+static int open_source(cel_ctx *ctx, worker *w, cel_notification_listener_options options)
+{
+        const cel_queue queue = {.name = w->name, .passive = true};
+
+        options.queues = options.pool ? NULL : &queue;
+        options.pool_dead_letters = false; /* the worker has declared that queue */
+        options.allow_requeue = true;
+        options.prefetch = w->concurrency;
+        return listener_open_as(ctx, w->transport, &options, (listener_role){.worker = w}, &w->source);
+}
+
+/* The source comes last, so that a failed start uses no delivery of its events. */
+static int open_queues(cel_ctx *ctx, worker *w, const cel_notification_listener_options *options)
+{
+        int r = options->pool ? 0 : prepare_plain_queue(ctx, w, options->queues);
+
+        if (r >= 0)
+                r = copy_queue_declare(ctx, w->transport, w->dead_letter_queue);
+        if (r < 0)
+                return r;
+        if (w->binding.retry_queue)
+                r = open_retries(ctx, w, options);
+        else
+                warn_of_unread_retries(ctx, w);
+        if (r >= 0)
+                r = cel_spawn(ctx, w->upkeep, "worker", watch_for_stalls, w, NULL);
+        return r < 0 ? r : open_source(ctx, w, *options);
+}
+
+/* --- Lifecycle -------------------------------------------------------------------------------- */
+
+static int name_queues(cel_ctx *ctx, worker *w, const char *name)
+{
+        const char *suffix = w->binding.retry_queue ? ".retry" : ".dead";
+        size_t bytes_max = QUEUE_NAME_BYTES - 1 - strlen(suffix);
+
+        if (strlen(name) > bytes_max)
+                return cel_fail(
+                        ctx, CEL_EINVAL,
+                        "the name of the worker's queue or pool is too long for the queue NAME%s: use at most %zu bytes",
+                        suffix, bytes_max);
+        snprintf(w->name, QUEUE_NAME_BYTES, "%s", name);
+        snprintf(w->dead_letter_queue, QUEUE_NAME_BYTES, "%s.dead", name);
+        if (snprintf(w->retry_queue, QUEUE_NAME_BYTES, "%s.retry", name) >= QUEUE_NAME_BYTES)
+                *w->retry_queue = '\0';
+        return 0;
+}
+
+static void worker_free(worker *w)
+{
+        cel_semaphore_free(w->handlers);
+        cel_future_unref(w->stopping);
+        free(w);
+}
+
+static int worker_new(cel_ctx *ctx, cel_transport *transport,
+                      const cel_notification_listener_options *options, const cel_worker_binding *binding,
+                      worker **ret_worker)
+{
+        worker *w = malloc(sizeof(*w));
+
+        if (!w)
+                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        *w = (worker){.binding = *binding,
+                      .arg = options->arg,
+                      .transport = transport,
+                      .concurrency = options->concurrency};
+        cel__list_init(&w->held);
+        int r = name_queues(ctx, w, options->pool ? options->pool : options->queues->name);
+        if (r >= 0 && (cel_future_new(&w->stopping) < 0 ||
+                       cel_semaphore_new(w->concurrency, w->concurrency, &w->handlers) < 0))
+                r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        if (r >= 0)
+                r = cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &w->upkeep);
+        if (r < 0) {
+                worker_free(w);
+                return r;
+        }
+        *ret_worker = w;
+        return 0;
+}
+
+/* Cancel the retries that have begun, and free the worker. Returns `error`, with its text. */
+static int abandon_start(cel_ctx *ctx, worker *w, int error)
+{
+        cel_auto_free char *why = strdup(cel_ctx_error_text(ctx, error));
+        CEL_WITHIN_MS(ctx, 0);
+
+        worker_close(ctx, w);
+        return cel_fail(ctx, error, "%s", why ? why : cel_error_text(error));
+}
+
+worker *worker_owned_by(const cel_notification_listener *listener)
+{
+        return listener->worker && listener->worker->source == listener ? listener->worker : NULL;
+}
+
+void worker_stop(worker *w)
+{
+        cel_scope_cancel(w->upkeep);
+        cel_future_complete(w->stopping, 0, NULL);
+        if (w->retries)
+                cel_notification_listener_stop(w->retries);
+}
+
+int worker_close(cel_ctx *ctx, worker *w)
+{
+        worker_stop(w);
+        cel_scope_close(ctx, w->upkeep);
+        int r = w->retries ? cel_notification_listener_close(ctx, w->retries) : 0;
+
+        if (w->is_stalled && w->binding.on_stall)
+                w->binding.on_stall(false, w->arg);
+        worker_free(w);
+        return r;
+}
+
+static int worker_open(cel_ctx *ctx, cel_transport *transport,
+                       const cel_notification_listener_options *options, const cel_worker_binding *binding,
+                       cel_notification_listener **ret_listener)
+{
+        worker *w = NULL;
+        int r = worker_new(ctx, transport, options, binding, &w);
+
+        if (r < 0)
+                return r;
+        r = open_queues(ctx, w, options);
+        if (r < 0)
+                return abandon_start(ctx, w, r);
+        *ret_listener = w->source;
+        return 0;
+}
+
+int cel_worker_listener_open(cel_ctx *ctx, cel_transport *transport,
+                             const cel_notification_listener_options *options,
+                             const cel_worker_binding *binding, cel_notification_listener **ret_listener)
+{
+        bool has_one_source = options->pool ? options->queues_n == 0
+                                            : options->queues_n == 1 && options->queues->name;
+        cel__transport_use use;
+
+        if (!has_one_source || !options->on_notification || options->serializer || options->on_invalid)
+                return cel_fail(
+                        ctx, CEL_EINVAL,
+                        "a worker's listener needs \"on_notification\" and either a pool or one queue, "
+                        "and cannot have \"serializer\" or \"on_invalid\"");
+        if (options->concurrency < 1 || options->concurrency > LISTENER_CONCURRENCY_MAX)
+                return cel_fail(ctx, CEL_EINVAL, "the worker's concurrency is %u: use 1 to %d",
+                                options->concurrency, LISTENER_CONCURRENCY_MAX);
+        int r = cel__transport_enter(ctx, transport, &use);
+        return r < 0 ? r
+                     : cel__transport_leave(ctx, &use,
+                                            worker_open(ctx, transport, options, binding, ret_listener));
+}
