@@ -132,6 +132,16 @@ def wrap_with_token(body):
 
 
 @scenario
+def nova_notifications(trial):
+    """3,000 notifications of 5 KB, with 170 fields, an envelope and a token"""
+    nova = trial.account('nova')
+    trial.publish(nova, [{f'field_{number}': 'available' for number in range(170)}] * 3000, wrap_with_token)
+    config = trial.config(trial.route(nova, concurrency=32))
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
 def hanging_route(trial):
     """a healthy route, while the large notifications of a hanging route wait for memory"""
     hanging, healthy = trial.account('hanging'), trial.account('healthy')
