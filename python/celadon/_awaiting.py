@@ -119,8 +119,8 @@ async def _settle(awaitable: Awaitable[T]) -> T:
 def submit(awaitable: Awaitable[T]) -> Future[T]:
     """Start an awaitable from a thread or a greenthread, and return a concurrent.futures.Future.
 
-    Within a method of a celadon.aio server, the awaitable runs on that server's event loop. Elsewhere it runs on the loop of set_loop(), or by default
-    on a loop that Celadon starts."""
+    Within a handler of a celadon.aio server or worker, the awaitable runs on the bus's event loop. Elsewhere it runs on the loop of set_loop(), or by
+    default on a loop that Celadon starts."""
     _context.isolate()
     return asyncio.run_coroutine_threadsafe(_settle(awaitable), LOOP.get() or _find_loop())
 
@@ -219,6 +219,18 @@ def _check_decorators(dispatch: Callable[..., Any]) -> Callable[..., Any]:
         return result
 
     return dispatch_and_check
+
+
+def check_listener(dispatcher: Any) -> None:
+    """Refuse a notification listener that would acknowledge each event without running its coroutine."""
+    if hasattr(dispatcher, '_exec_callback'):
+        return
+    for endpoint in getattr(dispatcher, 'endpoints', ()):
+        for priority in _messages.PRIORITIES:
+            method = getattr(endpoint, priority, None)
+            if inspect.iscoroutinefunction(method) or _decorators.layers(getattr(method, '__func__', method)):
+                raise RuntimeError(f'the coroutine {type(endpoint).__name__}.{priority}() would never run, because the dispatcher of this '
+                                   'oslo.messaging has no _exec_callback. Upgrade Celadon, or use a plain method that calls celadon.wait()')
 
 
 def prepare(dispatcher: Any) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 from celadon import _messages
 
 NO_SERIALIZER = _messages.NoSerializer()
+SHORT_STRING_BYTES_MAX = 255  # in AMQP
 
 
 def _wrong(name: str, value: Any, needed: str) -> TypeError:
@@ -18,6 +19,12 @@ def _wrong(name: str, value: Any, needed: str) -> TypeError:
 def text(name: str, value: Any) -> None:
     if not isinstance(value, str):
         raise _wrong(name, value, 'a string')
+
+
+def short_string(name: str, value: Any) -> None:
+    text(name, value)
+    if '\0' in value or len(value.encode()) > SHORT_STRING_BYTES_MAX:
+        raise ValueError(f'{name}={value!r:.200}: must have at most {SHORT_STRING_BYTES_MAX} bytes, and no NUL character')
 
 
 def texts(name: str, values: Any) -> None:

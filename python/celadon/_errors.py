@@ -29,12 +29,17 @@ class MessageDeliveryFailure(MessagingException):
 
 
 class MessageUndeliverable(MessageDeliveryFailure):
-    """A message that was sent with `at_least_once` is unroutable: no server has declared its queue."""
+    """A message of publish(), or a request with `at_least_once`, is unroutable: it has reached no queue."""
     __module__ = 'celadon.aio'
 
 
 class RPCVersionCapError(MessagingException):
     """The request's version is not compatible with the client's version_cap."""
+    __module__ = 'celadon.aio'
+
+
+class Reject(Exception):
+    """Raise this in a worker's handler to move the event to the queue NAME.dead. The exception's text becomes the header x-celadon-error."""
     __module__ = 'celadon.aio'
 
 

@@ -37,7 +37,7 @@ def find_delivery(frame: FrameType) -> Optional[Delivery]:
     value: Any = variables.get(_find_name(frame.f_code, frame.f_lasti) or '')
     if isinstance(variables, dict) and frame.f_code.co_flags & inspect.CO_OPTIMIZED:
         variables.clear()  # before Python 3.13 this is a copy, which would keep the event alive
-    return value._delivery if isinstance(value, Event) else None
+    return getattr(value, '_delivery', None) if isinstance(value, Event) else None
 
 
 def is_last_reference(delivery: Delivery) -> bool:

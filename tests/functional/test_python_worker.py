@@ -4,10 +4,13 @@
 import asyncio
 import contextlib
 import functools
+import gc
 import json
+import logging
 import re
 import sys
 import time
+import weakref
 
 import pytest
 
@@ -25,12 +28,21 @@ def bus(tmp_path):
 
 @pytest.fixture
 def short_backoff(monkeypatch):
-    monkeypatch.setattr('celadon._pool_worker.BACKOFF_S_MIN', 0.01)
+    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MIN', 0.01)
 
 
 @pytest.fixture
 def endless_backoff(monkeypatch):
-    monkeypatch.setattr('celadon._pool_worker.BACKOFF_S_MIN', 10 * PATIENCE_S)
+    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MIN', 10 * PATIENCE_S)
+
+
+@pytest.fixture
+def without_collector(monkeypatch):
+    """Only reference counts free an object, and pytest keeps no log record with its traceback."""
+    monkeypatch.setattr(logging.getLogger('celadon'), 'propagate', False)
+    gc.disable()
+    yield
+    gc.enable()
 
 
 @contextlib.asynccontextmanager
@@ -151,12 +163,10 @@ async def test_the_backoff_doubles_from_1_to_30_seconds(bus, monkeypatch):
     assert backoffs == [1, 2, 4, 8, 16, 30, 30]
 
 
-@pytest.mark.parametrize('way', ['returns', 'hangs', 'rejects', 'ignores its cancellation', 'blocks the loop'])
+@pytest.mark.parametrize('way', ['returns', 'hangs', 'rejects', 'ignores its cancellation'])
 @in_a_loop
 async def test_the_result_of_an_attempt_after_its_timeout_does_not_count(bus, endless_backoff, monkeypatch, caplog, way):
     async def handle(event):
-        if way == 'blocks the loop':
-            return time.sleep(0.1)
         for _ in range(2 if way == 'ignores its cancellation' else 1):
             with contextlib.suppress(() if way == 'hangs' else asyncio.CancelledError):
                 await asyncio.Event().wait()
@@ -168,6 +178,48 @@ async def test_the_result_of_an_attempt_after_its_timeout_does_not_count(bus, en
         await until(lambda: 'has exceeded its timeout of 0.05 s' in caplog.text)
     assert (take_payloads(bus, POOL), bus.queue(DEAD).ready) == ([1], 0)
     assert 'ignores its cancellation' in caplog.text or way != 'ignores its cancellation'
+
+
+@in_a_loop
+async def test_a_handler_that_blocks_the_loop_beyond_its_timeout_has_a_valid_result(bus):
+    async def handle(event):
+        time.sleep(0.02)
+
+    async with working(bus, handle, *range(8), timeout=0.01) as worker:
+        await until(lambda: worker.stats().handled + worker.stats().retried >= 8)
+    assert (worker.stats().handled, worker.stats().retried, bus.queue(POOL).ready) == (8, 0, 0)
+
+
+@pytest.mark.parametrize('way', ['coroutine', 'timeout', 'thread', 'lambda'])
+@in_a_loop
+async def test_the_variables_of_a_failed_handler_are_freed_before_the_backoff(bus, endless_backoff, without_collector, way):
+    def fail(event):
+        transaction = Handlers()
+        weakref.finalize(transaction, freed.append, way)
+        raise OSError
+
+    async def fail_later(event):
+        try:
+            await asyncio.sleep(PATIENCE_S if way == 'timeout' else 0)
+        finally:
+            fail(event)
+
+    freed = []
+    handler = {'thread': fail, 'lambda': lambda event: fail_later(event)}.get(way, fail_later)
+    async with working(bus, handler, 1, timeout=0.01 if way == 'timeout' else PATIENCE_S) as worker:
+        await until(lambda: freed)
+        assert worker.stats().retried == 1
+
+
+@in_a_loop
+async def test_a_plain_message_in_a_pool_is_a_dead_letter_whose_reason_names_queue(bus):
+    handled, bodies = [], [b'{"order": 17}', b'{"event_type": "order.paid"}', b'{"payload": 7}']
+    async with working(bus, handled.append, concurrency=1):
+        bus.publish(*bodies, exchange='', key=POOL)
+        await until(lambda: len(handled) >= 2)
+    letter, = bus.take(DEAD)
+    assert letter.body == bodies[0] and 'queue=' in letter.headers['x-celadon-error']
+    assert [(event.event_type, event.payload) for event in handled] == [('order.paid', None), ('', 7)]
 
 
 @in_a_loop
@@ -244,14 +296,19 @@ async def test_a_handler_can_close_its_own_worker(bus):
     assert take_payloads(bus, POOL) == [2]
 
 
-def test_a_signal_for_a_forked_child_does_not_stop_the_parent():
+@pytest.mark.parametrize('is_replaced', [False, True], ids=['own handler', 'replaced handler'])
+def test_sigterm_ends_stopped_unless_the_signal_is_for_a_forked_child(is_replaced):
     """asyncio's socket for signals is read in order, so the callback of SIGUSR1 runs after any callback for the child's signal."""
-    done = run_program('''
-import asyncio, multiprocessing, os, signal, celadon.aio
+    done = run_program(f'''
+import asyncio, multiprocessing, os, signal
+os.register_at_fork(after_in_child=lambda: signal.raise_signal(signal.SIGTERM))  # like a terminate() right after the fork
+import celadon.aio
 async def main():
     stop, read = asyncio.create_task(celadon.aio.stopped()), asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, read.set)
     await asyncio.sleep(0)
+    if {is_replaced}:
+        signal.signal(signal.SIGTERM, lambda *_: print('flushed', flush=True))
     child = multiprocessing.get_context('fork').Process(target=signal.raise_signal, args=[signal.SIGTERM])
     child.start()
     child.join()
@@ -262,7 +319,7 @@ async def main():
     signal.raise_signal(signal.SIGTERM)
     await stop
 asyncio.run(main())''')
-    assert (done.returncode, done.stdout) == (0, 'False\n'), done.stderr
+    assert (done.returncode, done.stdout) == (0, 'flushed\nflushed\nFalse\nflushed\n' if is_replaced else 'False\n'), done.stderr
 
 
 # --- Arguments ---------------------------------------------------------------------------------
@@ -278,17 +335,30 @@ class Handlers:
         yield
 
 
-def test_only_a_coroutine_function_is_accepted_as_a_handler():
+def test_a_handler_must_be_a_function_without_yield():
     link, handlers = aio.connect('memory://'), Handlers()
-    for handler in handlers, handlers.__call__, functools.partial(handlers, more=1), functools.partial(handlers.__call__, more=1):
+    for handler in handlers, handlers.plain, handlers.__call__, functools.partial(handlers, more=1), functools.partial(handlers.__call__, more=1):
         assert isinstance(link.worker(handler, pool=POOL), aio.Worker)
-    for handler in handlers.plain, handlers.generate, lambda event: handlers(event), functools.partial(handlers.plain), Handlers, 'nova', None:
+    for handler in handlers.generate, lambda event: (yield), functools.partial(handlers.generate), Handlers, 'nova', None:
         with pytest.raises(TypeError, match=re.escape('`async def handle(event)`')):
             link.worker(handler, pool=POOL)
 
 
 def test_a_wrong_argument_is_named():
-    for name, values in {'pool': [None, ''], 'concurrency': [0], 'timeout': [None, 0, '5', float('nan'), float('inf')], 'topics': ['one', []]}.items():
+    for name, values in {'pool': [None, ''], 'concurrency': [0], 'timeout': [None, 0, '5', float('nan'), float('inf')], 'topics': ['one', []],
+                         'queue': ['beside a pool'], 'declare': [False], 'retry_queue': ['orders.later']}.items():
         for value in values:
             with pytest.raises((TypeError, ValueError), match=f'^{name}='):
                 aio.connect('memory://').worker(Handlers(), **{'pool': POOL, name: value})
+
+
+@in_a_loop
+async def test_two_workers_of_one_queue_cause_a_warning_only_if_their_handlers_or_topics_differ(caplog):
+    handlers, pool, queue = Handlers(), {'pool': POOL}, {'queue': 'plain'}
+    for source, difference, is_warned in [(pool, {}, False), (queue, {}, False), (pool, {'pool': 'other', 'handler': handlers}, False),
+                                          (pool, {'topics': ['other']}, True), (pool, {'exchange': 'bank'}, True),
+                                          (pool, {'handler': handlers}, True), (queue, {'handler': functools.partial(handlers, more=2)}, True)]:
+        caplog.clear()
+        first, second = ({'handler': functools.partial(handlers, more=1), **source} for _ in range(2))
+        async with aio.connect('memory://shared') as link, link.worker(**first), link.worker(**second | difference):
+            assert ('WORKER-QUEUE-SHARED' in caplog.text) == is_warned, (source, difference)

@@ -1,0 +1,251 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The worker of celadon.aio, which retries a handler for each event of a queue or pool. lib/notify/worker.c has the same rules for C.
+
+Design notes. The library limits the number of events, and moves events to NAME.dead and NAME.retry. Each event has a task here, and is requeued if
+its task ends without a verdict.
+
+Without a retry queue, the event stays unacknowledged between attempts, because a requeue can count toward the queue's delivery limit."""
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import itertools
+import logging
+from collections.abc import Callable
+from typing import Any, Optional, Union
+
+from celadon import _attempts, _checks, _context, _core, _decorators, _events, _handler_threads, _loops, _messages, _plain
+from celadon._errors import Reject
+from celadon._messages import HANDLED, PRIORITIES, REJECT, REQUEUE
+
+LOG = logging.getLogger('celadon')
+BACKOFF_S_MIN, BACKOFF_S_MAX = 1, 30
+DOUBLINGS_MAX = 16  # more than the backoff needs to reach its maximum
+TIMEOUT_S_MAX = 24 * 60 * 60  # as in C
+
+
+@dataclasses.dataclass(frozen=True)
+class Source:
+    """A plain queue, or a pool with its exchange and topics."""
+    queue: str
+    declares: bool
+    exchange: str = ''
+    topics: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        _checks.text(self.kind, self.queue)
+        if not self.queue:
+            raise ValueError(f"{self.kind}='': a worker needs a queue name that no other service uses")
+
+    @property
+    def kind(self) -> str:
+        return 'pool' if self.topics else 'queue'
+
+
+@dataclasses.dataclass(frozen=True)
+class WorkerStats:
+    """The result of Worker.stats().
+
+    running        the worker has started, and is not stopping; Bus.check_health() checks the connection
+    stalled        failing or hanging events have held every handler for a minute
+    handled        the number of successful attempts
+    retried        the number of failed attempts
+    dead_lettered  the number of events that the worker has moved to NAME.dead"""
+    running: bool
+    stalled: bool
+    handled: int
+    retried: int
+    dead_lettered: int
+
+
+def _read_notification(arrival: _core.Arrival, text: str) -> _events.Event:
+    message, context, _ = _messages.read(text)
+    if 'event_type' not in message and 'payload' not in message:
+        raise Reject('the message is not a notification, because it has neither event_type nor payload: consume plain messages with queue= '
+                     'instead of pool=')
+    return _events.make_event(arrival, message, context)
+
+
+def _find_rejection(error: BaseException) -> Optional[Reject]:
+    """A TaskGroup wraps its tasks' errors in a group. Any other error in that group asks for a retry."""
+    if isinstance(error, Reject):
+        return error
+    if not any(kind.__name__ == 'BaseExceptionGroup' for kind in type(error).__mro__):  # before Python 3.11, a package has that class
+        return None
+    rejections = [_find_rejection(member) for member in error.exceptions]  # type: ignore[attr-defined]
+    return None if None in rejections else rejections[0]
+
+
+def _describe(error: BaseException) -> str:
+    """The error's text for a header and the log."""
+    try:
+        text = str(error) if isinstance(error, Reject) else repr(error)
+    except Exception:  # such as from an argument whose database session is closed
+        text = type(error).__name__
+    return text.replace('\0', ' ').encode(errors='replace').decode()
+
+
+def _reject(arrival: _core.Arrival, rejection: Reject) -> None:
+    _core.answer(arrival, REJECT, None, _describe(rejection) or None)
+
+
+def _backoff_s(attempt: int) -> float:
+    return min(BACKOFF_S_MIN * (1 << min(attempt - 1, DOUBLINGS_MAX)), BACKOFF_S_MAX)
+
+
+def _identify(handler: Any) -> object:
+    """Two partial objects are never equal, even with the same function and arguments."""
+    if isinstance(handler, functools.partial):
+        return handler.func, list(map(id, handler.args)), {name: id(value) for name, value in handler.keywords.items()}
+    return handler
+
+
+class Worker(_loops.Receiver):
+    """A worker, which handles events inside `async with`. Leaving that block waits for the attempts in progress, and requeues all unfinished events."""
+    __module__ = 'celadon.aio'
+
+    def __init__(self, link: Callable[[], _loops.Link], source: Source, handler: Callable[[Any], object], concurrency: int, timeout: float,
+                 serializer: Any, retry_queue: Optional[bool]):
+        if not isinstance(timeout, (int, float)) or not 0 < timeout <= TIMEOUT_S_MAX:
+            raise ValueError(f'timeout={timeout!r}: must be a number of seconds above 0, and at most {TIMEOUT_S_MAX}')
+        if retry_queue not in (None, True, False):
+            raise TypeError(f'retry_queue={retry_queue!r}: expected True or False. The name of that queue is always {source.queue}.retry')
+        super().__init__(f'worker of {source.kind} {source.queue}', link, self._listen)
+        self._source = source
+        self._is_plain = not source.topics
+        self._handler = handler
+        self._concurrency = concurrency
+        self._timeout = timeout
+        self._serializer = _checks.serializer(serializer)
+        self._has_retry_queue = (self._is_plain and concurrency > 1) if retry_queue is None else retry_queue
+        self._threads = None if _attempts.is_coroutine_handler(handler) else _handler_threads.Threads(source.queue)
+        self._tasks: set[asyncio.Task[None]] = set()  # one for each event
+        self._handled = self._retried = 0
+        self._state = _core.new_worker_state()
+
+    def stats(self) -> WorkerStats:
+        """The worker's state and counters, for a probe or for metrics. Any thread may call this method, also before the start and after the stop."""
+        dead_lettered, is_stalled = _core.read_worker_state(self._state)
+        is_running = self._server is not None and not self._closing
+        return WorkerStats(is_running, is_running and is_stalled, self._handled, self._retried, dead_lettered)
+
+    # --- Starting
+
+    def _listen(self, transport: _core.Transport, number: int) -> _core.Work:
+        source = self._source
+        self._loop = asyncio.get_running_loop()
+        self._stopped: asyncio.Future[None] = self._loop.create_future()  # done when no more events arrive
+        return _core.listen(transport, [source.exchange] * len(source.topics), list(source.topics), list(PRIORITIES), source.queue, source.declares,
+                            self._concurrency, number, None, True, True, self._is_plain, self._has_retry_queue, _messages.milliseconds(self._timeout),
+                            self._state)
+
+    def _purpose(self) -> object:
+        return _identify(self._handler), self._source.exchange, set(self._source.topics)
+
+    def _warn_if_shared(self) -> None:
+        workers = [other for other in self._find_link().receivers if isinstance(other, Worker) and not other._closing]
+        if any(other._source.queue == self._source.queue and other._purpose() != self._purpose() for other in workers):
+            LOG.warning('WORKER-QUEUE-SHARED %s %s has two workers with different handlers or topics, and each event reaches only one worker: '
+                        'give each handler its own %s', self._source.kind, self._source.queue, self._source.kind)
+
+    async def __aenter__(self) -> Worker:
+        if self._threads and hasattr(self._handler, '__wrapped__'):
+            _decorators.check(self._handler)
+        try:
+            self._warn_if_shared()
+            return await super().__aenter__()
+        except Exception as error:  # the exception of a background task may never be read
+            LOG.error('WORKER-START-FAILED the %s has not started: %s', self.name, error)
+            raise
+
+    # --- Events
+
+    def _take(self, arrived: _loops.Arrived) -> None:
+        _context.isolate()
+        for arrival, text in arrived:
+            task = self._loop.create_task(self._handle(arrival, text))
+            self._tasks.add(task)
+            task.add_done_callback(functools.partial(self._end_task, arrival))
+
+    def _end_task(self, arrival: _core.Arrival, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        _core.answer(arrival, REQUEUE, None, None)  # an earlier verdict takes precedence
+
+    def _read_event(self, arrival: _core.Arrival, text: str) -> Union[_events.Event, _plain.Message]:
+        try:
+            return _plain.read_message(arrival, text) if self._is_plain else _read_notification(arrival, text)
+        except Reject:
+            raise
+        except Exception as error:  # such as for a number that is too long for Python
+            raise Reject(f'Python cannot decode the event: {error!r}') from error
+
+    def _call_handler(self, event: Any) -> object:
+        """This runs in the handler's task or thread, whose request context the serializer may set."""
+        if self._serializer is not _checks.NO_SERIALIZER:
+            try:
+                event.context = self._serializer.deserialize_context(event.context)
+                event.payload = self._serializer.deserialize_entity(event.context, event.payload)
+            except Exception as error:
+                raise Reject(f'the serializer cannot decode the event: {error!r}') from error
+        return self._handler(event)
+
+    async def _attempt(self, arrival: _core.Arrival, event: Union[_events.Event, _plain.Message], name: str, number: int) -> Optional[str]:
+        """Settle the event, or return the text of its error. The error must not outlive this call, because its traceback can keep a database lock."""
+        event.attempt = number
+        attempt, call = _attempts.Attempt(self._loop, name, self._timeout), functools.partial(self._call_handler, event)
+        error = await (attempt.run_in_thread(call, self._threads, self._stopped) if self._threads else attempt.run_in_task(call))
+        if error is None:
+            self._handled += 1
+            _core.answer(arrival, HANDLED, None, None)
+            return None
+        rejection = _find_rejection(error)
+        if rejection is not None:
+            _reject(arrival, rejection)
+            return None
+        self._retried += 1
+        failure = _describe(error)
+        LOG.warning('WORKER-RETRY event %s is %s: %s', name, 'requeued' if self._closing else f'retried in {_backoff_s(number)} s', failure,
+                    exc_info=error if number == 1 else None)
+        return failure
+
+    async def _handle(self, arrival: _core.Arrival, text: str) -> None:
+        _loops.REQUEST.set(asyncio.current_task(self._loop))
+        for number in itertools.count(_core.attempt_of(arrival)):
+            if self._closing:
+                break
+            try:
+                event = self._read_event(arrival, text)  # for each attempt, because a failed attempt may have changed the payload
+            except Reject as rejection:
+                return _reject(arrival, rejection)
+            name = 'without an id' if event.message_id is None else f'{event.message_id!r:.200}'
+            failure = await self._attempt(arrival, event, name, number)
+            if failure is None:
+                return
+            if self._has_retry_queue and not self._closing:
+                return _core.answer(arrival, REQUEUE, None, failure)
+            _core.note_failure(arrival)
+            await self._back_off(_backoff_s(number))
+            if _core.is_stale(arrival):  # the event may never return to this worker
+                return LOG.warning('WORKER-RETRY event %s is left to the broker, because its channel was closed', name)
+        await self._ended.wait()  # an event that is requeued earlier would return to this worker
+
+    async def _back_off(self, seconds: float) -> None:
+        """A stop ends the backoff."""
+        await asyncio.wait([self._stopped], timeout=seconds)
+
+    # --- Stopping
+
+    def is_calling(self) -> bool:
+        return _loops.REQUEST.get() in self._tasks
+
+    async def _finish(self, closer: Optional[asyncio.Task[Any]]) -> None:
+        self._stopped.set_result(None)
+        while self._tasks:
+            await asyncio.wait(self._tasks)
+        if self._threads:
+            self._threads.close()
+
+    def _give_up(self) -> None:
+        for task in self._tasks:
+            task.cancel()
