@@ -71,6 +71,7 @@ async def main() -> None:
     # These close in reverse order: the worker, the RPC server, the bus, and finally the HTTP session that the handlers need.
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=REQUEST_S)) as http, celadon.aio.connect(TRANSPORT_URL) as bus:
         async with bus.server('inventory', socket.gethostname(), [Inventory(http)], concurrency=CONCURRENCY, ack_late=True):
+            # CONCURRENCY events that always fail stall this worker. If later events may overtake a failed event, add retry_queue=True.
             async with bus.worker(functools.partial(handle, http=http), 'nova', pool=POOL, concurrency=CONCURRENCY):
                 await celadon.aio.stopped()  # until SIGTERM or ^C
 

@@ -3,7 +3,6 @@
 
 import asyncio
 import contextlib
-import gc
 import http.client
 import importlib.util
 import signal
@@ -12,6 +11,7 @@ from pathlib import Path
 
 import anyio
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from parts import PATIENCE_S, Feed, poll, process, program, run_program
 from parts.proxy import AmqpProxy, hold
@@ -107,6 +107,12 @@ class Shop:
             connection.request(method, path)
             return connection.getresponse().status
 
+    def read_metrics(self):
+        with contextlib.closing(http.client.HTTPConnection('127.0.0.1', self._port, timeout=PATIENCE_S)) as connection:
+            connection.request('GET', '/metrics')
+            families = text_string_to_metric_families(connection.getresponse().read().decode())
+        return {sample.name: sample.value for family in families for sample in family.samples}
+
     def stop(self):
         self._process.send_signal(signal.SIGTERM)
         self.wait_for('Application shutdown complete')
@@ -119,11 +125,14 @@ class Shop:
 
 def test_the_example_books_a_payment_and_stops_on_sigterm(bus):
     with contextlib.closing(Shop(bus.notifying_url())) as shop:
-        poll(lambda: shop.request('GET', '/health') == 200, 'the listener')
+        poll(lambda: shop.request('GET', '/health') == 200, 'the worker')
         poll(lambda: shop.request('POST', '/orders/7/paid') == 202, 'a publisher confirm')
         shop.wait_for('booked 7')
+        poll(lambda: shop.read_metrics()['shop_worker_handled_total'], 'the counter')
+        assert shop.read_metrics() == {'shop_worker_running': 1, 'shop_worker_stalled': 0, 'shop_worker_handled_total': 1,
+                                       'shop_worker_retried_total': 0, 'shop_worker_dead_lettered_total': 0}
         shop.stop()
-    poll(lambda: bus.queue('notifications.info')[:3] == (0, 0, 0), 'an empty queue without a consumer')
+    poll(lambda: bus.queue('payments')[:3] == (0, 0, 0), 'an empty queue without a consumer')
 
 
 @pytest.mark.long
@@ -131,7 +140,7 @@ def test_the_example_stops_on_sigterm_after_the_broker_went_down(bus):
     port = process.free_port()
     with contextlib.closing(Shop(bus.notifying_url(port=port))) as shop:
         with AmqpProxy(bus.broker.port, port):
-            poll(lambda: shop.request('GET', '/health') == 200, 'the listener')
+            poll(lambda: shop.request('GET', '/health') == 200, 'the worker')
         assert (shop.request('POST', '/orders/7/paid'), shop.request('GET', '/health')) == (503, 503)
         shop.stop()
 
@@ -145,87 +154,83 @@ def test_the_example_starts_and_stops_while_the_broker_is_down():
 
 # --- The example's failures --------------------------------------------------------------------
 
-def load_shop(monkeypatch, url, book, has_policy):
+def load_shop(monkeypatch, url, book):
     monkeypatch.setenv('TRANSPORT_URL', url)
-    monkeypatch.setenv('HAS_DEAD_LETTER_POLICY', str(int(has_policy)))
     monkeypatch.setattr('sys.dont_write_bytecode', True)
     spec = importlib.util.spec_from_file_location('shop', EXAMPLE / 'shop.py')
     shop = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(shop)
-    shop.book, shop.PAUSE_S, shop.SEND_S = book, 0.05, PATIENCE_S
+    shop.book, shop.SEND_S = book, PATIENCE_S
     return shop
 
 
-@in_a_loop
-async def test_without_a_policy_the_example_keeps_failing_events_and_reports_the_stall(bus, monkeypatch, caplog):
-    async def book(payload):
-        (failures if is_broken else ledger).append(payload['order'])
-        if is_broken:
-            raise ValueError('no such account')
-
-    ledger, failures, is_broken = [], [], True
-    shop = load_shop(monkeypatch, bus.notifying_url(), book, has_policy=False)
+@contextlib.asynccontextmanager
+async def running(shop):
     async with shop.lifespan(shop.app):
-        await shop.report_payment(0)
-        await until(lambda: len(failures) > shop.PREFETCH and all(one._server for one in shop.app.state.bus._use().receivers))
-        await shop.check_health()  # one failing event is not a stall
-        await asyncio.gather(*map(shop.report_payment, range(1, 45)))
-        await until(lambda: len(set(failures)) >= shop.PREFETCH)
-        with pytest.raises(shop.HTTPException) as raised:
-            await shop.check_health()
-        assert raised.value.status_code == 503 and 'stalled' in raised.value.detail
+        await until(lambda: shop.app.state.worker.stats().running)
+        yield shop.app.state.worker
+
+
+@in_a_loop
+async def test_the_example_books_good_orders_beside_failing_orders_and_its_probe_reports_a_stall(bus, monkeypatch):
+    async def book(event):
+        if event.payload['order'] < 4 and is_broken:
+            raise ValueError('no such account')
+        ledger.append(event.payload['order'])
+
+    ledger, is_broken = [], True
+    shop = load_shop(monkeypatch, bus.notifying_url(), book)
+    async with running(shop):
+        await asyncio.gather(*map(shop.report_payment, range(45)))
+        await until(lambda: len(ledger) >= 41)
         is_broken = False
         await until(lambda: len(ledger) >= 45)
         await shop.check_health()
-    gc.collect()  # asyncio logs the exception of a task that it frees
+        monkeypatch.setattr('celadon._core.read_worker_state', lambda state: (0, True))  # a real stall takes a minute
+        with pytest.raises(shop.HTTPException) as raised:
+            await shop.check_health()
+        assert raised.value.status_code == 503 and 'stalled' in raised.value.detail
     assert sorted(ledger) == list(range(45))
-    assert caplog.text.count('ValueError: no such account') == len(failures)
 
 
 @in_a_loop
 async def test_a_stop_of_the_example_finishes_a_running_booking_and_requeues_the_failed_events(bus, monkeypatch):
-    """Order 0 is running at the stop, order 1 waits for its retry, and order 2 has awaited a cancelled task."""
-    async def book(payload):
-        begun.add(order := payload['order'])
+    async def book(event):
+        begun.add(order := event.payload['order'])
+        await until(lambda: worker._is_draining)
         if order:
             raise ConnectionError if order == 1 else asyncio.CancelledError
-        await until(lambda: listeners and listeners[0]._is_finished)
         ledger.append(order)
 
-    begun, ledger, listeners = set(), [], []
-    shop = load_shop(monkeypatch, bus.notifying_url(), book, has_policy=True)
-    shop.PAUSE_S = 10 * PATIENCE_S
-    async with shop.lifespan(shop.app):
+    begun, ledger = set(), []
+    shop = load_shop(monkeypatch, bus.notifying_url(), book)
+    async with running(shop) as worker:
         await asyncio.gather(*map(shop.report_payment, range(3)))
         await until(lambda: len(begun) == 3)
-        await asyncio.sleep(0.05)  # no worker task may end
-        listeners.extend(shop.app.state.bus._use().receivers)
-        assert listeners[0]._readers == shop.PREFETCH
     assert ledger == [0]
-    await asyncio.to_thread(poll, lambda: bus.queue('notifications.info')[:3] == (2, 0, 0), 'two requeued events')
+    await asyncio.to_thread(poll, lambda: bus.queue('payments')[:3] == (2, 0, 0), 'two requeued events')
 
 
+@pytest.mark.long
 @in_a_loop
-async def test_with_a_policy_the_example_dead_letters_failing_events_and_books_them_after_a_move(bus, monkeypatch, caplog):
-    """Orders below 45 fail until the repair, and order 45 has one temporary error. The second move is killed while new orders arrive."""
-    async def book(payload):
-        order = payload['order']
+async def test_the_example_books_its_dead_letters_after_a_move(bus, monkeypatch):
+    """Orders below 45 are rejected until the repair, and order 45 has one temporary error. The second move is killed while new orders arrive."""
+    async def book(event):
+        order = event.payload['order']
         if order < 45 and is_broken or order == 45 and order not in failures:
             failures.append(order)
-            raise (ValueError if order < 45 else ConnectionError)('the write has failed')
+            raise (aio.Reject if order < 45 else ConnectionError)('the write has failed')
         ledger.append(order)
 
     def move(**where):
-        return 'bus', 'move', '--url', bus.url(**where), 'payments.dead', 'notifications.info'
+        return 'bus', 'move', '--url', bus.url(**where), 'payments.dead', 'payments'
 
     async def wait_for_dead_letters(count):
         await asyncio.to_thread(poll, lambda: bus.queue('payments.dead')[:3] == (count, 0, 0), f'{count} dead letters')
 
     ledger, failures, is_broken = [], [], True
-    await asyncio.to_thread(bus.bind_queue, 'payments.dead', 'unused', [], durable=True)
-    await asyncio.to_thread(bus.set_policy, 'dead', '^notifications', {'dead-letter-exchange': '', 'dead-letter-routing-key': 'payments.dead'})
-    shop = load_shop(monkeypatch, bus.notifying_url(), book, has_policy=True)
-    async with shop.lifespan(shop.app):
+    shop = load_shop(monkeypatch, bus.notifying_url(), book)
+    async with running(shop):
         await asyncio.gather(*map(shop.report_payment, range(100)))
         await until(lambda: len(ledger) == 55)
         await wait_for_dead_letters(45)
@@ -246,6 +251,4 @@ async def test_with_a_policy_the_example_dead_letters_failing_events_and_books_t
         await arriving
         await until(lambda: set(ledger) == set(range(145)))
         await wait_for_dead_letters(0)
-    gc.collect()
     assert sorted(order for order in ledger if order >= 45) == list(range(45, 145))
-    assert caplog.text.count('Error: the write has failed') == len(failures)
