@@ -6,7 +6,9 @@ import pathlib
 import re
 import subprocess
 
-from parts import PATIENCE_S, PythonService, documented_config, process, program
+from parts import PATIENCE_S, PythonService, documented_config, poll, process, program
+from parts.example import Example
+from parts.python_service import PYTHON, driver_environment
 
 ROOT = pathlib.Path(__file__).parents[2]
 README = (ROOT / 'README.md').read_text()
@@ -43,3 +45,23 @@ def test_the_first_commands_bring_an_order_to_the_api(bus, start_bridge, tmp_pat
         said = {command: type_in(command + (' --once' if ' top ' in command else ''), tmp_path) for command in commands()}
         assert 'shop' in said['celadon top bridge.yaml']
         assert bridge.drain() == 0
+
+
+def test_the_worker_replaces_the_second_route_and_keeps_the_bad_orders(bus, start_bridge, tmp_path):
+    source, console = re.findall(r'^```\w+\n(.*?)^```$', README.split('## A worker in Python')[1], re.MULTILINE | re.DOTALL)[:2]
+    start, curl, _, printed = (line.removeprefix('$ ') for line in console.splitlines())
+    config, removed = re.subn(r'.*name: shop.*\n', '', documented_config('README.md', bus.url(), 'http://127.0.0.1:1'))
+    curl = curl.replace('127.0.0.1:8090', re.search(r'http: {listen: "(.*?)"}', config)[1])
+    url = re.search(r'^transport: (\S+)', README, re.MULTILINE)[1]
+    assert removed == 1 and url in source
+    script, output = tmp_path / start.split()[1], tmp_path / 'output'
+    script.write_text(source.replace(url, bus.url()))
+    start_bridge(config).ready()
+    with open(output, 'w') as file, Example(*PYTHON, '-u', script, stdout=file, env=driver_environment()) as worker:
+        for body in '{}', 'null', '7', '"order"', '["order"]':  # the last four raise a TypeError, which would occupy every handler
+            type_in(curl.replace('{"order": 17}', body), tmp_path)
+        type_in(curl, tmp_path)
+        poll(lambda: output.read_text().endswith(f'{printed}\n'), 'the good order')
+        assert worker.stop() == 0
+    assert bus.take('orders.dead', 1)[0].body == b'{}'
+    poll(lambda: bus.queue('orders').ready + bus.queue('orders.retry').ready == 4, 'the failing orders')

@@ -493,23 +493,6 @@ def test_an_example_does_not_start_without_the_name_of_its_pool(language):
         assert (worker.wait_exit(), 'pool' in worker.log.items()[-1].lower()) == (1, True)
 
 
-def test_the_first_worker_of_the_guide_and_the_readme_runs(tmp_path):
-    source = block_below('Worker')
-    export, start, running, notify, printed = (line.removeprefix('$ ') for line in block_below('Worker', label='console').splitlines())
-    assert len(source.splitlines()) <= 15 and source in (ROOT / 'README.md').read_text()
-    (tmp_path / start.split()[1]).write_text(source)
-    where = {'cwd': tmp_path, 'env': {**driver_environment(), 'PATH': f'{BUILD}:/usr/bin', 'PYTHONUNBUFFERED': '1'}}
-    output = tmp_path / 'output'
-    with open(output, 'w') as file, Example('bash', '-c', f'{export}; exec {start.rstrip("&")}', stdout=file, **where) as worker:
-        poll(lambda: output.read_text() == f'{running}\n', 'the start')
-        without_payload = notify.split("'")[0]
-        for payload in 'null', '7', '"order"', '["order"]':  # retries of these events would occupy all four handlers
-            subprocess.run(['bash', '-c', f"{export}; {without_payload} '{payload}'"], timeout=PATIENCE_S, check=True, **where)
-        subprocess.run(['bash', '-c', f'{export}; {notify}'], timeout=PATIENCE_S, check=True, **where)
-        poll(lambda: output.read_text() == f'{running}\n{printed}\n', 'the event')
-        assert worker.stop() == 0
-
-
 def test_the_guide_shows_the_example_as_it_is():
     assert block_below('A worker to copy') in (ROOT / 'examples/worker.py').read_text()
 

@@ -1,0 +1,107 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A worker's `def` handlers with a real PostgreSQL: locks, overruns, and the guide's handler for Django."""
+
+import contextlib
+import signal
+import subprocess
+import uuid
+from pathlib import Path
+
+import psycopg2
+import pytest
+
+from parts import PATIENCE_S, poll, process
+from test_python_aio import aio, in_a_loop, run_program
+from test_python_casts import until
+from test_python_worker import without_collector  # noqa: F401
+from test_workers import ROOT, block_below
+
+pytestmark = pytest.mark.long
+BOOK = 'UPDATE accounts SET bookings = bookings + 1'
+
+
+@pytest.fixture(scope='module')
+def server():
+    """The connection options of a server that listens only on a socket in its own folder."""
+    programs, folder = max(Path('/usr/lib/postgresql').glob('*/bin')), process.make_folder('postgres')
+    options = {'owner': 'postgres', 'cwd': folder, 'stdout': subprocess.DEVNULL}
+    initdb = process.spawn([programs / 'initdb', '--no-sync', '--auth=trust', '--username=shop', '--locale=C', '--encoding=UTF8', 'data'], **options)
+    assert process.wait_end(initdb, 4 * PATIENCE_S)
+    process.end(initdb)
+    postgres = process.spawn([programs / 'postgres', '-D', 'data', '-F', '-h', '', '-k', folder], **options)
+    poll(lambda: subprocess.run([programs / 'pg_isready', '-q', '-h', folder], check=False).returncode == 0, 'PostgreSQL')
+    yield {'host': folder, 'user': 'shop', 'dbname': 'postgres'}
+    process.end(postgres, signal.SIGINT)
+
+
+@pytest.fixture
+def cursor(server):
+    with contextlib.closing(psycopg2.connect(**server)) as connection:
+        connection.autocommit = True
+        cursor = connection.cursor()
+        cursor.execute('DROP TABLE IF EXISTS accounts; CREATE TABLE accounts AS SELECT 0 AS bookings')
+        yield cursor
+
+
+def count_bookings(cursor):
+    cursor.execute('SELECT bookings FROM accounts')
+    return cursor.fetchone()[0]
+
+
+@contextlib.asynccontextmanager
+async def booking(server, **options):
+    def handle(event):
+        connection = psycopg2.connect(**server)  # without `with`, only freeing the connection ends a failed transaction
+        connection.cursor().execute(BOOK)
+        assert event.payload == 'good'
+        connection.commit()
+
+    async with aio.connect(f'memory://{uuid.uuid4()}') as link, link.worker(handle, queue='orders', **options) as worker:
+        yield link, worker
+
+
+@pytest.mark.usefixtures('without_collector')
+@in_a_loop
+async def test_a_failed_handler_releases_its_row_lock_before_the_backoff(server, cursor, monkeypatch):
+    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MIN', 10 * PATIENCE_S)
+    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MAX', 10 * PATIENCE_S)
+    async with booking(server, retry_queue=False) as (link, worker):
+        await link.publish('orders', 'bad')
+        await until(lambda: worker.stats().retried)
+        for _ in range(10):
+            await link.publish('orders', 'good')
+        await until(lambda: worker.stats().handled == 10)
+    assert count_bookings(cursor) == 10
+
+
+@in_a_loop
+async def test_handlers_that_wait_for_a_lock_beyond_their_timeout_book_each_event_once(server, cursor, caplog):
+    cursor.execute('BEGIN; LOCK accounts')
+    async with booking(server, timeout=0.05) as (link, worker):
+        for _ in range(10):
+            await link.publish('orders', 'good')
+        await until(lambda: caplog.text.count('WORKER-OVERRUN') == 4)
+        await link.check_health(PATIENCE_S)
+        cursor.execute('COMMIT')
+        await until(lambda: worker.stats().handled == 10)
+    assert (count_bookings(cursor), worker.stats().retried) == (10, 0)
+
+
+@pytest.mark.parametrize('handler, bookings', [('handle', 1), ('lambda event: book(event.payload)', 0)], ids=['as printed', 'without the remedy'])
+def test_the_django_handler_of_the_guide_recovers_from_a_lost_connection(server, cursor, handler, bookings):
+    database = {'ENGINE': 'django.db.backends.postgresql', 'HOST': server['host'], 'USER': server['user'], 'NAME': server['dbname'], 'CONN_MAX_AGE': None}
+    done = run_program(f'''
+import asyncio, celadon.aio, django.conf, django.db
+django.conf.settings.configure(DATABASES={{'default': {database!r}}})
+django.setup()
+statements = iter(['SELECT pg_terminate_backend(pg_backend_pid())'])
+def book(payload):
+    django.db.connection.cursor().execute(next(statements, {BOOK!r}))
+{block_below('Blocking handlers', (ROOT / 'docs/guides/workers.md').read_text())}
+async def main():
+    async with celadon.aio.connect('memory://') as bus, bus.worker({handler}, queue='orders', concurrency=1) as worker:
+        await bus.publish('orders', 17)
+        while worker.stats().handled + worker.stats().retried < 2:
+            await asyncio.sleep(0.01)
+asyncio.run(main())''')
+    assert (done.returncode, count_bookings(cursor)) == (0, bookings), done.stderr
