@@ -18,7 +18,7 @@ from parts.python_service import driver_libraries
 from settings import IS_NEWEST
 
 DRIVER = Path(program()).parent / 'python'
-PAGE = Path(__file__).parents[2] / 'docs/openstack/celadon-with-openstack.md'
+PAGE = Path(__file__).parents[2] / 'docs/openstack/oslo-messaging-driver.md'
 
 
 def install(root):
