@@ -9,10 +9,11 @@ import subprocess
 from parts import Publisher, documented_config
 
 PAGE = (pathlib.Path(__file__).parents[2] / 'docs' / 'openstack/celadon-with-openstack.md').read_text()
+DRIVER_PAGE = (pathlib.Path(__file__).parents[2] / 'docs' / 'openstack/oslo-messaging-driver.md').read_text()
 
 
 def test_the_commands_switch_a_service_and_back(tmp_path):
-    there, back = re.findall(r'^sed .*/etc/nova/nova.conf$', PAGE, re.MULTILINE)
+    there, back = re.findall(r'^sed .*/etc/nova/nova.conf$', DRIVER_PAGE, re.MULTILINE)
     text = ('[DEFAULT]\n#transport_url = rabbit://\ntransport_url = {0}rabbit://u:p@h1,u:p@h2/\n'
             '[oslo_messaging_notifications]\ntransport_url={0}rabbit://u:p@h3/\n')
     file = tmp_path / 'nova.conf'
