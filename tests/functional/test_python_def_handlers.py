@@ -10,7 +10,7 @@ import uuid
 
 import pytest
 
-from parts import PATIENCE_S, FileBus
+from parts import PATIENCE_S, FileBus, poll
 from test_python_aio import aio, celadon, in_a_loop, run_program
 from test_python_casts import until
 
@@ -117,6 +117,32 @@ async def test_the_result_of_a_late_thread_counts_and_no_second_attempt_runs_bes
         assert (len(attempts), counts_of(worker)) == (3, (0, 0, 0))
         released.set()
         await until(lambda: counts_of(worker) == (2, 1, 1))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('source', ['queue', 'pool'])
+@in_a_loop
+async def test_a_redelivery_after_a_lost_connection_does_not_run_beside_the_first_thread(bus, source):
+    def handle(event):
+        attempts.append(event.payload)
+        if event.payload == 'hangs':
+            released.wait(PATIENCE_S)
+
+    def send(payload):
+        return link.publish(QUEUE, payload) if source == 'queue' else link.notifier('shop').info({}, 'order.paid', payload)
+
+    attempts, released = [], threading.Event()
+    async with aio.connect(bus.notifying_url()) as link, link.worker(handle, **{source: QUEUE}) as worker:
+        await send('hangs')
+        await until(lambda: attempts)
+        reconnects = link._use().process.counts['reconnects']
+        await asyncio.to_thread(bus.close_connections)
+        await until(lambda: link._use().process.counts['reconnects'] > reconnects)
+        await send('follows')
+        await until(lambda: worker.stats().handled)
+        assert attempts.count('hangs') == 1
+        released.set()
+        await asyncio.to_thread(poll, lambda: bus.queue(QUEUE)[:2] == (0, 0), 'the acknowledgements')
 
 
 @in_a_loop

@@ -13,7 +13,7 @@ import pytest
 from parts import PATIENCE_S, poll, process
 from test_python_aio import aio, in_a_loop, run_program
 from test_python_casts import until
-from test_python_worker import without_collector  # noqa: F401
+from test_python_worker import endless_backoff, without_collector  # noqa: F401
 from test_workers import ROOT, block_below
 
 pytestmark = pytest.mark.long
@@ -60,11 +60,9 @@ async def booking(server, **options):
         yield link, worker
 
 
-@pytest.mark.usefixtures('without_collector')
+@pytest.mark.usefixtures('endless_backoff', 'without_collector')
 @in_a_loop
-async def test_a_failed_handler_releases_its_row_lock_before_the_backoff(server, cursor, monkeypatch):
-    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MIN', 10 * PATIENCE_S)
-    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MAX', 10 * PATIENCE_S)
+async def test_a_failed_handler_releases_its_row_lock_before_the_backoff(server, cursor):
     async with booking(server, retry_queue=False) as (link, worker):
         await link.publish('orders', 'bad')
         await until(lambda: worker.stats().retried)

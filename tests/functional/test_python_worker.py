@@ -34,6 +34,7 @@ def short_backoff(monkeypatch):
 @pytest.fixture
 def endless_backoff(monkeypatch):
     monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MIN', 10 * PATIENCE_S)
+    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MAX', 10 * PATIENCE_S)
 
 
 @pytest.fixture
