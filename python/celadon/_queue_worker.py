@@ -120,7 +120,7 @@ class Worker(_loops.Receiver):
         self._serializer = _checks.serializer(serializer)
         self._has_retry_queue = (self._is_plain and concurrency > 1) if retry_queue is None else retry_queue
         self._threads = None if _attempts.is_coroutine_handler(handler) else _handler_threads.Threads(source.queue)
-        self._tasks: dict[asyncio.Task[None], tuple[_core.Arrival, str]] = {}  # one for each event, in the order of arrival
+        self._tasks: set[asyncio.Task[None]] = set()  # one for each event
         self._handled = self._retried = 0
         self._state = _core.new_worker_state()
 
@@ -165,11 +165,11 @@ class Worker(_loops.Receiver):
         _context.isolate()
         for arrival, text in arrived:
             task = self._loop.create_task(self._handle(arrival, text))
-            self._tasks[task] = arrival, text
-            task.add_done_callback(self._end_task)
+            self._tasks.add(task)
+            task.add_done_callback(functools.partial(self._end_task, arrival))
 
-    def _end_task(self, task: asyncio.Task[None]) -> None:
-        arrival, _ = self._tasks.pop(task)
+    def _end_task(self, arrival: _core.Arrival, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
         _core.answer(arrival, REQUEUE, None, None)  # an earlier verdict takes precedence
 
     def _read_event(self, arrival: _core.Arrival, text: str) -> Union[_events.Event, _plain.Message]:
@@ -209,18 +209,8 @@ class Worker(_loops.Receiver):
                     exc_info=error if number == 1 else None)
         return failure
 
-    async def _wait_for_earlier_deliveries(self, arrival: _core.Arrival, text: str) -> None:
-        """After a closed channel, a thread may still run for this message. The library recognizes only the redelivery of a notification."""
-        earlier = itertools.takewhile(lambda task: task is not asyncio.current_task(), self._tasks)
-        identity = _plain.identify(arrival, text)
-        same = [task for task in earlier if _plain.identify(*self._tasks[task]) == identity]
-        if same:
-            await asyncio.wait(same)
-
     async def _handle(self, arrival: _core.Arrival, text: str) -> None:
         _loops.REQUEST.set(asyncio.current_task(self._loop))
-        if self._threads and self._is_plain and _core.is_redelivered(arrival):
-            await self._wait_for_earlier_deliveries(arrival, text)
         for number in itertools.count(_core.attempt_of(arrival)):
             if self._closing:
                 break
