@@ -127,6 +127,22 @@ static void add_occasional_failures(const table *t)
                 }
 }
 
+/* On a busy route, one event in 20 fails for a while, as if the event had overtaken the commit of its record. A backoff is at most about twice
+ * the event's age, so a max_age of four times the failure must suffice. */
+static void add_brief_failures(const table *t)
+{
+        EACH (fails_ms, 100, 500, 900, 1500, 3000, 7000, 15000)
+                EACH (max_age_s, 2, 5, 15, 60) {
+                        scenario s = {.streams = {steady(40, 15 * SECOND + 2 * fails_ms, 0),
+                                                  {2 * SECOND, 20, .per_s = 2, .fails_ms = fails_ms}},
+                                      .latency_ms = 2,
+                                      .settings.max_age_ms = max_age_s * SECOND};
+
+                        if (s.settings.max_age_ms >= 4 * fails_ms)
+                                add(t, s, "brief-failure-%dms-max-age-%ds", fails_ms, max_age_s);
+                }
+}
+
 static void add_mostly_failing(const table *t)
 {
         EACH (status, 500, 502, 504, NO_RESPONSE) {
@@ -149,6 +165,10 @@ static void add_quiet_routes(const table *t)
                 s.outage =
                         (outage){status, 5 * SECOND, status == 404 ? 70 * SECOND : HOUR, .rollout_ms = 200};
                 add(t, s, "quiet-rollout-%d", status);
+        }
+        EACH (status, 500, 503, NO_RESPONSE) {
+                s = (scenario){.streams = {at_once(1, 0)}, .outage = {status, .ms = 10 * MINUTE}};
+                add(t, s, "quiet-lone-event-10min-%s", status_name(status));
         }
         EACH (n, 100, 1000)
                 EACH (minutes, 10, 120) {
@@ -481,6 +501,7 @@ void scenario_each_row(void (*on_row)(const scenario *s, void *arg), void *arg)
         add_poison(&t);
         add_random_failures(&t);
         add_occasional_failures(&t);
+        add_brief_failures(&t);
         add_mostly_failing(&t);
         add_quiet_routes(&t);
         add_outages(&t);

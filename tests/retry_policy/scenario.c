@@ -147,7 +147,7 @@ static void describe_stream(const stream *s, FILE *to)
         if (s->poison_share > 0 && s->poison_share < 1)
                 fprintf(to, " (%.2g%% poison)", 100 * s->poison_share);
         if (s->fails_ms)
-                fprintf(to, " (failing for %.0f s)", seconds(s->fails_ms));
+                fprintf(to, " (failing for %g s)", seconds(s->fails_ms));
 }
 
 static void describe_outage(const outage *o, FILE *to)
