@@ -409,7 +409,7 @@ TEST(the_same_credentials_again_are_no_replacement)
 
 /* --- The second login ------------------------------------------------------------------------- */
 
-enum { LONG_MS = 300 * 1000, SHORT_MS = 10 * 1000, LOGINS_MAX = 4, ATTEMPTS_MAX = 8 };
+enum { LONG_MS = 300 * 1000, SHORT_MS = 10 * 1000, LOGINS_MAX = 8, ATTEMPTS_MAX = 40 };
 
 typedef struct attempt {
         bridge_token_cache *route;
@@ -522,6 +522,7 @@ TEST(a_slow_login_succeeds_although_second_logins_time_out)
         cel_task *patient = start_attempt(&s, &s.patient), *hasty = start_attempt(&s, &s.hasty);
         fixture_advance_ms(&s.f, SHORT_MS);
         CHECK_RESULT(hasty, CEL_EAUTH);
+        fixture_advance_ms(&s.f, 2000);
         hasty = start_attempt(&s, &s.hasty);
         CHECK_INT(s.logins, 3);
         respond(&s, 1, 0);
@@ -529,6 +530,101 @@ TEST(a_slow_login_succeeds_although_second_logins_time_out)
         CHECK_RESULT(patient, 1);
         CHECK_RESULT(hasty, 1);
         CHECK(!s.list->failing);
+        sharers_fini(&s);
+}
+
+static void time_out_hasty_attempt(sharers *s)
+{
+        cel_task *hasty = start_attempt(s, &s->hasty);
+
+        fixture_advance_ms(&s->f, SHORT_MS);
+        CHECK_RESULT(hasty, CEL_EAUTH);
+}
+
+/* Let the token expire, and start another first login, for which the wait of `hasty` times out. */
+static void start_overdue_login(sharers *s)
+{
+        if (s->list->token)
+                s->list->token->expires_at = cel_clock_now(s->f.clock);
+        s->first = start_attempt(s, &s->patient);
+        time_out_hasty_attempt(s);
+}
+
+TEST(no_second_login_starts_with_less_time_than_the_issuer_needed_for_a_token_or_a_denial)
+{
+        static const int statuses[] = {0, CEL_EREMOTE};
+
+        for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
+                sharers s;
+
+                sharers_init(&s);
+                fixture_advance_ms(&s.f, 1);
+                respond(&s, 1, statuses[i]);
+                fixture_advance_ms(&s.f, 2000);
+                start_overdue_login(&s);
+                cel_task *hasty = start_attempt(&s, &s.hasty);
+                CHECK_INT(s.logins, 2);
+                respond(&s, 2, 0);
+                CHECK_RESULT(hasty, 2);
+                sharers_fini(&s);
+        }
+}
+
+TEST(a_hang_after_one_slow_success_lasts_until_the_first_login_times_out)
+{
+        sharers s;
+
+        sharers_init(&s);
+        fixture_advance_ms(&s.f, 1);
+        respond(&s, 1, 0);
+        start_overdue_login(&s);
+        for (int64_t ms = SHORT_MS; ms < LONG_MS; ms += SHORT_MS)
+                time_out_hasty_attempt(&s);
+        CHECK_RESULT(s.first, CEL_EAUTH);
+        CHECK_INT(s.logins, 2);
+        respond(&s, 3, 0);
+        CHECK_RESULT(start_attempt(&s, &s.hasty), 3);
+
+        start_overdue_login(&s); /* the quick success permits second logins again */
+        respond(&s, 5, 0);
+        CHECK_RESULT(start_attempt(&s, &s.hasty), 5);
+        sharers_fini(&s);
+}
+
+TEST(routes_recover_two_seconds_after_the_second_of_two_hanging_logins)
+{
+        sharers s;
+
+        sharers_init(&s);
+        for (int third = 3; third <= 6; third += 3) { /* a success resets the backoff */
+                time_out_hasty_attempt(&s);
+                respond(&s, (unsigned)third, 0);
+                fixture_advance_ms(&s.f, 2000);
+                CHECK_RESULT(start_attempt(&s, &s.hasty), third);
+                CHECK_RESULT(s.first, third);
+                start_overdue_login(&s);
+        }
+        respond(&s, 7, 0);
+        sharers_fini(&s);
+}
+
+TEST(second_logins_that_time_out_back_off_for_up_to_a_minute)
+{
+        static const int64_t waits_ms[] = {2000, 8000, 30000, 60000, 60000};
+        sharers s;
+
+        sharers_init(&s);
+        time_out_hasty_attempt(&s);
+        for (unsigned i = 0; i < sizeof(waits_ms) / sizeof(waits_ms[0]); i++) {
+                fixture_advance_ms(&s.f, waits_ms[i] - 1);
+                CHECK_PENDING(start_attempt(&s, &s.other));
+                CHECK_INT(s.logins, 2 + i);
+                fixture_advance_ms(&s.f, 1);
+                time_out_hasty_attempt(&s);
+                CHECK_INT(s.logins, 3 + i);
+        }
+        respond(&s, 1, 0);
+        CHECK_RESULT(s.first, 1);
         sharers_fini(&s);
 }
 
