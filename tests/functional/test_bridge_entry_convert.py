@@ -315,3 +315,17 @@ def test_a_placeholder_falls_back_to_another_field_of_the_request_but_never_to_a
 
     status, output, _ = check_config(entry_config(bus.url(), inbound('rows', to={'headers': {'row': '{query.id|or:headers.Authorization}'}})))
     assert status != 0 and '{query.id|or:headers.Authorization} is not available' in output
+
+
+def test_a_signed_route_accepts_any_query_string_and_still_verifies_the_body(bus, ask):
+    schemes = {'named': {'scheme': 'github'}, 'custom': {'header': 'X-Hub-Signature-256', 'prefix': 'sha256='}}
+    routes = [inbound(name, {'signature': {**scheme, 'secrets': 'env:SECRET'}}) for name, scheme in schemes.items()]
+    bridge, client = ask(bus.url(), *routes, inbound('unsigned'), environment={'SECRET': 'secret'})
+    body, queries = b'{"issue": 1}', ['actor=u1', '', 'flag&a=%00&b=%zz']
+    signature = {'X-Hub-Signature-256': f'sha256={hmac.new(b"secret", body, "sha256").hexdigest()}'}
+    for name in schemes:
+        assert [client.send(f'/{name}?{query}', body, **signature)[0] for query in queries] == [202] * len(queries)
+        assert client.send(f'/{name}?actor=u1', b'{"issue": 2}', **signature)[0] == 401
+        assert bodies(bus.empty(name)) == [{'issue': 1}] * len(queries)
+    assert client.code('/unsigned?actor=u1', body, **signature) == (400, 'unprocessable')
+    assert bridge.drain() == 0
