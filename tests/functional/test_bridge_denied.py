@@ -6,6 +6,7 @@ import pytest
 from parts import Ledger, bridge_config, poll
 from parts.definitions import add_powerless_user, import_definitions, printed_definitions
 from parts.ledger import DEAD
+from parts.proxy import AmqpProxy, hold
 
 DEAD_LETTERS, PARKS = 'celadon.dead.orders', ('celadon.park.delay.100ms', 'celadon.park.due', 'celadon.park.overdue')
 RETRIES = 30
@@ -54,3 +55,28 @@ def test_denied_retries_do_not_multiply_and_a_permitted_bridge_returns_them(bus,
     poll(lambda: count_parked() == 0, 'empty delay queues')
     assert permitted.drain() == 0
     ledger.balance(api.requests.items())
+
+
+@pytest.mark.long
+def test_after_their_first_denial_exchanges_leave_the_channel_of_a_permitted_exchange(bus, ask):
+    def publish_and_find_channel(exchange):
+        """A denied route fails for a second without publishing, so the request is repeated."""
+        publish = proxy.at('client', 'basic.publish', hold, containing=exchange.encode())
+        publish.release()
+        poll(lambda: client.send(f'/{exchange}', b'[{}]')[0] == statuses[exchange] and len(publish.happened) > 0, f'a publish to {exchange}')
+        return int.from_bytes(publish.happened.get(0).raw[1:3], 'big')
+
+    def shares_channel(denied):
+        """The permitted exchange comes first, because a denial closes the channel."""
+        return publish_and_find_channel('permitted') == publish_and_find_channel(denied)
+
+    statuses = {'permitted': 202, 'denied-1': 503, 'denied-2': 503}
+    # Routes with `split` publish on one channel, as outbound routes do. Other inbound routes have a pool of channels.
+    routes = [{'name': name, 'from': {'http': {'path': f'/{name}', 'split': True}}, 'to': {'exchange': name, 'routing_key': 'key'}} for name in statuses]
+    for name in statuses:
+        bus.bind_queue('all', exchange=name, keys=['#'])
+    with AmqpProxy(bus.broker.port) as proxy:
+        bridge, client = ask(bus.url(user=bus.add_user(['.*', '^permitted$', '.*']), port=proxy.port), *routes)
+        assert shares_channel('denied-1') and shares_channel('denied-2')
+        poll(lambda: not shares_channel('denied-1') and not shares_channel('denied-2'), 'separate channels')
+        assert bridge.drain() == 0
