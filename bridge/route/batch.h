@@ -8,6 +8,7 @@
  *     - Who gives up before (it was cancelled) is left out; when the leader is cancelled, so is the batch, and nothing of it
  *       counts as an attempt.
  *     - Several that are refused for good: the first half is sent alone, then the second, until the one is found that is to blame.
+ *       A 4xx that `status` maps to `ok` splits a batch too, because one duplicate can roll back the API's whole transaction.
  *     - An event that may be a poison message shares a batch only with other such events. An event that keeps failing while the API accepts other
  *       events is sent alone.
  *     - If the route matches results by id, an event whose id is already in the batch begins the next batch.
@@ -31,6 +32,9 @@ bridge_batcher *bridge_batcher_free(bridge_batcher *batcher);
  * Waits:  for the batch to be full or over its time, and for its requests: `linger` and twice `timeout` at most.
  * Errors: CEL_ECANCELED, also if the event was lost before it was sent: see bridge_order_is_lost(). */
 int bridge_batch_attempt(cel_ctx *ctx, bridge_delivery *d, bridge_outcome *ret_outcome);
+
+/* Does this OK verdict split a batch of the route, instead of acknowledging the batch? False for a route without `batch`. */
+bool bridge_batch_splits_on_ok(const bridge_route_config *config, const bridge_verdict *verdict);
 
 /* For tools: call `show` with the request of a batch that has only this event, and return its result.
  * Errors: CEL_ENOMEM. */

@@ -27,7 +27,9 @@ typedef struct event {
 typedef struct world {
         fixture f;
         stub_api api;
-        int statuses[8]; /* of the answers, in their order; 0: 200 */
+        int statuses[8];  /* of the answers, in their order; 0: other_status */
+        int other_status; /* 0: 200 */
+        bool rejoins;     /* an event that a split has left unsent makes its next attempt immediately */
         const char *body;
         bool garbles; /* the body of each answer */
         bool holds;   /* each answer waits for a turn of `answers` */
@@ -45,7 +47,7 @@ typedef struct world {
 static void answer(stub_api *api, unsigned n, char text[STUB_ANSWER_BYTES_MAX])
 {
         world *w = api->arg;
-        int status = n < 8 ? w->statuses[n] : 0;
+        int status = n < 8 && w->statuses[n] ? w->statuses[n] : w->other_status;
 
         atomic_fetch_add(&w->asked, 1);
         if (w->holds)
@@ -107,7 +109,12 @@ static int attempt(cel_ctx *ctx, void *arg)
         e->d.notification = &e->notification;
         e->d.message = &e->raw;
         e->d.request = request;
-        return r < 0 ? r : bridge_batch_attempt(ctx, &e->d, &e->outcome);
+        if (r < 0)
+                return r;
+        do
+                r = bridge_batch_attempt(ctx, &e->d, &e->outcome);
+        while (r == 0 && e->world->rejoins && e->outcome.verdict.class == BRIDGE_FREE);
+        return r;
 }
 
 /* An event that is sent; it waits for its batch. */
@@ -758,5 +765,122 @@ TEST(an_answer_that_came_is_heard_though_the_rest_of_its_batch_is_cut)
         check_outcome(&w.events[0], 0, 200, BRIDGE_OK);
         CHECK_RESULT(w.events[1].task, CEL_ECANCELED);
         sem_post(&w.answers);
+        world_fini(&w);
+}
+
+/* --- A 4xx that `status` maps to `ok` --------------------------------------------------------- */
+
+TEST(an_accepted_4xx_splits_a_batch_except_for_400_and_per_item)
+{
+        static const struct {
+                const char *settings;
+                int status;
+                const char *body;
+                size_t requests;
+        } cases[] = {
+                {"status: {409: ok}, batch: {}", 409, "", 3},
+                {"status: {4xx: ok}, batch: {}", 401, "", 3},
+                {"status: {4xx: ok}, batch: {}", 499, "", 3},
+                {"status: {409: ok}, batch: {}, body_verdict: true", 200, "{\"status\": 409}", 3},
+                {"status: {4xx: ok}, batch: {}", 400, "", 1},
+                {"status: {500: ok}, batch: {}", 500, "", 1},
+                {"status: {409: retry}, batch: {}", 409, "", 1},
+                {"status: {409: ok}, batch: {per_item: true}", 409, "[{\"status\": 409}, {\"status\": 201}]",
+                 1},
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                world w = {.statuses = {cases[i].status}, .body = cases[i].body};
+                cel_auto(bridge_config) *config = send_two(&w, cases[i].settings);
+
+                CHECK_INT(stub_api_requests_n(&w.api), cases[i].requests);
+                world_fini(&w);
+        }
+}
+
+/* Fill one batch of a route with `status: {409: ok}`. Each event's body is its position. */
+static void join_with_409_as_ok(world *w, unsigned count)
+{
+        static bridge_status_rule rule = {409, 409, BRIDGE_OK};
+        char body[16];
+
+        world_init(w);
+        w->config.verdicts = (bridge_verdict_config){.rules = &rule, .rules_n = 1};
+        w->config.batch.per_item.is_on = false;
+        w->config.batch.count = count;
+        for (unsigned i = 0; i < count; i++) {
+                snprintf(body, sizeof(body), "%u", i);
+                join(w, body);
+        }
+}
+
+TEST(a_409_acknowledges_only_the_duplicate_of_a_batch)
+{
+        world w = {.statuses = {409, 503, 409, 409, 201}};
+
+        join_with_409_as_ok(&w, 4);
+        wait_for_all(&w);
+        check_outcome(&w.events[0], 0, 503, BRIDGE_THROTTLE);
+        check_outcome(&w.events[1], 0, 503, BRIDGE_THROTTLE);
+        check_outcome(&w.events[2], 0, 409, BRIDGE_OK);
+        check_outcome(&w.events[3], 0, 201, BRIDGE_OK);
+        world_fini(&w);
+}
+
+TEST(a_batch_of_n_duplicates_needs_2n_minus_1_requests)
+{
+        enum { N = 25 };
+        world w = {.other_status = 409};
+
+        join_with_409_as_ok(&w, N);
+        wait_for_all(&w);
+        CHECK_INT(stub_api_requests_n(&w.api), 2 * N - 1);
+        for (unsigned i = 0; i < N; i++)
+                check_outcome(&w.events[i], 0, 409, BRIDGE_OK);
+        world_fini(&w);
+}
+
+TEST(a_split_that_times_out_continues_with_its_halves_or_with_smaller_batches_after_earlier_attempts)
+{
+        enum { N = 8, LATENCY_MS = 600 };
+        /* Two requests leave ranges of 2, 2 and 4 events. */
+        static const struct {
+                unsigned earlier_attempts, requests;
+        } cases[] = {{0, 2 * N - 1}, {1, 2 + 4 + 2 * 3}, {100, 2 + N}};
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                world w = {.other_status = 409,
+                           .holds = true,
+                           .rejoins = true,
+                           .attempts_n = cases[i].earlier_attempts};
+
+                join_with_409_as_ok(&w, N);
+                for (unsigned request = 1; request <= 2; request++) {
+                        turn_until_asked(&w, request);
+                        fixture_advance_ms(&w.f, LATENCY_MS);
+                        sem_post(&w.answers);
+                }
+                for (unsigned j = 0; j < STUB_REQUESTS_MAX; j++)
+                        sem_post(&w.answers);
+                wait_for_all(&w);
+                CHECK_INT(stub_api_requests_n(&w.api), cases[i].requests);
+                for (unsigned j = 0; j < N; j++)
+                        check_outcome(&w.events[j], 0, 409, BRIDGE_OK);
+                world_fini(&w);
+        }
+}
+
+TEST(a_409_does_not_acknowledge_the_last_member_after_the_duplicate_has_left)
+{
+        world w = {.statuses = {409, 201}, .holds = true};
+
+        join_with_409_as_ok(&w, 2);
+        turn_until_asked(&w, 1);
+        cel_task_cancel(w.events[1].task);
+        fixture_settle(&w.f);
+        sem_post(&w.answers);
+        sem_post(&w.answers);
+        wait_for_all(&w);
+        check_outcome(&w.events[0], 0, 201, BRIDGE_OK);
         world_fini(&w);
 }

@@ -93,6 +93,7 @@ typedef struct bridge_delivery {
         bridge_wait wait;
         bridge_flight flight;
         bridge_attempts attempts; /* the part that lower layers get: Idempotency-Key, history and caller */
+        unsigned batch_count_max; /* of the event's batches after a split has timed out; 0: `batch.count` */
         size_t copy_bytes;        /* the charge for copies of the body: see request_memory.h */
         size_t covered_bytes; /* the part of those copies that later events of the order key are charged */
         bool is_attempting;   /* the retry loop runs, so `wait` and `flight` are valid */

@@ -35,7 +35,8 @@ typedef struct bridge_verdict {
         bool said;             /* it is what the API says in words, see said.h */
         bool ambiguous;        /* the request may have been acted on, and nobody knows */
         bool for_good;         /* a ROUTE that no time heals: an operator must */
-        const char *why;       /* static */
+        bool is_accepted_4xx; /* `status` has made 401 to 499 an OK, which may hold for only one event of a batch */
+        const char *why; /* static */
 } bridge_verdict;
 
 typedef struct bridge_status_rule {
