@@ -11,7 +11,8 @@
 #include <string.h>
 
 #define HEADER_ORIGIN_EXCHANGE "x-celadon-origin-exchange"
-#define HEADER_ORIGIN_QUEUE    "x-celadon-origin-queue"
+/* The worker's NAME. With the bridge's x-celadon-origin-queue instead, `dead-letters list --queue --match` of 0.9 would crash. */
+#define HEADER_ORIGIN_WORKER "x-celadon-origin-worker"
 
 enum { PUBLISH_MS = 10000 };
 
@@ -99,7 +100,7 @@ bool copy_has_returned(const job *j)
         cel_auto_free char *queue = NULL;
 
         return (!message->exchange || !*message->exchange) &&
-               cel_headers_get_str(message->headers, HEADER_ORIGIN_QUEUE, &queue) >= 0 &&
+               cel_headers_get_str(message->headers, HEADER_ORIGIN_WORKER, &queue) >= 0 &&
                strcmp(queue, j->listener->worker->name) == 0;
 }
 
@@ -123,7 +124,7 @@ int copy_headers(const job *j, cel_headers **ret_headers)
         for (size_t i = 0; i < sizeof(removed) / sizeof(removed[0]); i++)
                 cel_headers_remove(*ret_headers, removed[i]);
         if (j->listener->worker && !copy_has_returned(j)) {
-                replace_header(*ret_headers, HEADER_ORIGIN_QUEUE, j->listener->worker->name);
+                replace_header(*ret_headers, HEADER_ORIGIN_WORKER, j->listener->worker->name);
                 replace_header(*ret_headers, HEADER_ORIGIN_ROUTING_KEY, message->routing_key);
                 replace_header(*ret_headers, HEADER_ORIGIN_EXCHANGE, message->exchange);
         }
