@@ -339,9 +339,10 @@ static int move(cel_ctx *ctx, job *j)
                 j->count = (long)state.messages;
         r = j->count > 0 ? consume(ctx, j, EMPTY_MS, publish_moved) : 0;
         if (r >= 0 && (j->taken < j->count || (takes_all && state.consumers > 0)))
-                r = cel_fail(ctx, CEL_EBUSY, "the move is incomplete, because %s: run the command again",
+                r = cel_fail(ctx, CEL_EBUSY, "the move is incomplete, because %s: run the command again%s",
                              state.consumers > 0 ? "the queue has another consumer"
-                                                 : "messages have left the queue meanwhile");
+                                                 : "messages have left the queue meanwhile",
+                             state.consumers > 0 ? bridge_retry_queue_hint(j->queue) : "");
         if (j->json)
                 cli_print_json(stdout, json_pack("{s:I}", "moved", (json_int_t)j->taken));
         else

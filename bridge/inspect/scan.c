@@ -16,6 +16,7 @@
 #include <celadon/celadon.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/param.h>
 
 /* --- For both methods ------------------------------------------------------------------------- */
@@ -139,6 +140,16 @@ static int await_returns(cel_ctx *ctx, const scan_pass *pass)
                 pass->ready_after - ready);
 }
 
+const char *bridge_retry_queue_hint(const char *queue)
+{
+        const char *suffix = strrchr(queue, '.');
+
+        if (!suffix || strcmp(suffix, ".retry") != 0)
+                return "";
+        return ". Workers consume their retry queue, so stop all of its workers first. To remove only the "
+               "hopeless events, let the handler reject those events";
+}
+
 /* `r` is the method's result. */
 static int check_complete(cel_ctx *ctx, const scan_pass *pass, int r)
 {
@@ -152,7 +163,8 @@ static int check_complete(cel_ctx *ctx, const scan_pass *pass, int r)
         if (pass->has_rival)
                 return cel_fail(ctx, CEL_EBUSY,
                                 "the result is incomplete, because the queue has another consumer: stop that "
-                                "consumer, and run the command again");
+                                "consumer, and run the command again%s",
+                                bridge_retry_queue_hint(pass->options->queue));
         if (pass->visited < pass->counted)
                 return cel_fail(ctx, CEL_EBUSY,
                                 "the result is incomplete, because only %" PRIu64 " of %" PRIu64

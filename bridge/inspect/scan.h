@@ -69,6 +69,9 @@ enum { BRIDGE_COUNT_AGAIN_MS = 1000 };
 /* Wait for BRIDGE_COUNT_AGAIN_MS, and count. Returns as cel_transport_inspect_queue(). */
 int bridge_count_again(cel_ctx *ctx, cel_transport *transport, const char *queue, cel_queue_state *ret_state);
 
+/* The end of an error about another consumer: a hint if `queue` is named like a worker's retry queue, or else "". */
+const char *bridge_retry_queue_hint(const char *queue);
+
 /* A consumed message has to stay in its queue. If a quorum queue has delivered the message before, its next requeue may drop it: publish a
  * copy to the end of the queue. Returns true if the copy is confirmed, and the message is to be acknowledged.
  * Waits:  as cel_publish(). */
