@@ -56,6 +56,9 @@ static int look_up_server(cel_ctx *ctx, const worker *w, const json_t *name)
 /* Only CEL_HANDLED acknowledges the event. */
 static int handle_event(cel_ctx *ctx, const worker *w, const cel_notification *event)
 {
+        if (!*event->event_type && !event->payload)
+                return cel_fail(ctx, PERMANENT_FAILURE,
+                                "not a notification: a plain message needs a worker with \"queue\"");
         if (strcmp(event->event_type, "compute.instance.create.end") != 0)
                 return CEL_HANDLED;
         const json_t *name = json_object_get(event->payload, "instance_id");
