@@ -1,243 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * cel_worker_run() and its dead letters, on memory://. The scripted bus plays a broker that withholds a confirm or denies a publish. */
-#include "bus.h"
 #include "driver/predeclared.h"
-#include "test.h"
+#include "notify/test_worker.h"
 
-#include <celadon/celadon.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define POOL "events"
-#define DEAD "events.dead"
-#define EVENT \
-        "{\"message_id\": \"id-1\", \"event_type\": \"x\", \"priority\": \"INFO\", \"_unique_id\": \"u\"}"
-
-enum { LOG_BYTES = 32 * 1024, SECOND = 1000 };
-
-typedef struct site {
-        fixture f;
-        bus *scripted; /* owned; NULL: memory:// */
-        cel_transport *transport;
-        cel_worker_options options;
-        cel_task *worker;
-
-        /* The handler sleeps, ignores the result of the sleep, and returns `result`, or else rejects with `reason`. */
-        int64_t sleep_ms;
-        int result;
-        const char *reason;
-        unsigned attempts;
-
-        /* The arguments and results of the test's tasks. */
-        cel_queue queue;
-        cel_message message;
-        cel_queue_state state;
-        cel_consumer *consumer;
-        cel_delivery *taken;
-
-        char log[LOG_BYTES];
-} site;
-
-static void keep_log_line(cel_log_level level, const char *line, void *arg)
-{
-        site *s = arg;
-        size_t used = strlen(s->log);
-
-        (void)level;
-        snprintf(s->log + used, sizeof(s->log) - used, "%s\n", line);
-}
-
-static unsigned count_in_log(const site *s, const char *text)
-{
-        unsigned n = 0;
-
-        for (const char *at = s->log; (at = strstr(at, text)); at++)
-                n++;
-        return n;
-}
-
-static int handle_as_scripted(cel_ctx *ctx, const cel_notification *event, void *arg)
-{
-        site *s = arg;
-
-        s->attempts++;
-        if (s->sleep_ms > 0)
-                cel_sleep_ms(ctx, s->sleep_ms);
-        return s->reason ? cel_notification_reject(event, s->reason) : s->result;
-}
-
-/* --- Tasks ------------------------------------------------------------------------------------ */
-
-static int open_memory(cel_ctx *ctx, void *arg)
-{
-        return cel_transport_open(ctx, "memory://worker", &((site *)arg)->transport);
-}
-
-static int run_worker(cel_ctx *ctx, void *arg)
-{
-        site *s = arg;
-
-        return cel_worker_run(ctx, s->transport, &s->options);
-}
-
-static int declare_queue(cel_ctx *ctx, void *arg)
-{
-        site *s = arg;
-        int r = cel_transport_declare_queue(ctx, s->transport, &s->queue);
-
-        cel_transport_forget_queue(s->transport, &s->queue);
-        return r;
-}
-
-static int publish_message(cel_ctx *ctx, void *arg)
-{
-        site *s = arg;
-
-        return cel_publish(ctx, s->transport, &s->message, CEL_PUBLISH_MANDATORY);
-}
-
-static int inspect_queue(cel_ctx *ctx, void *arg)
-{
-        site *s = arg;
-
-        return cel_transport_inspect_queue(ctx, s->transport, s->queue.name, &s->state);
-}
-
-static int take_message(cel_ctx *ctx, void *arg)
-{
-        site *s = arg;
-        int r = cel_consumer_open(ctx, s->transport,
-                                  &(cel_consumer_options){.queue = &s->queue, .prefetch = 1}, &s->consumer);
-
-        return r < 0 ? r : cel_consumer_receive(ctx, s->consumer, &s->taken);
-}
-
-static int remove_message(cel_ctx *ctx, void *arg)
-{
-        site *s = arg;
-
-        cel_delivery_settle(s->taken, CEL_SETTLE_ACK);
-        return cel_consumer_close(ctx, s->consumer);
-}
-
-/* --- Steps ------------------------------------------------------------------------------------ */
-
-static void act(site *s, cel_task_fn fn)
-{
-        CHECK_RESULT(fixture_spawn(&s->f, "actor", fn, s), 0);
-}
-
-static site *site_alloc(void)
-{
-        site *s = calloc(1, sizeof(*s));
-
-        CHECK(s);
-        s->f = fixture_new();
-        s->options = (cel_worker_options){.pool = POOL, .on_notification = handle_as_scripted, .arg = s};
-        s->message = (cel_message){.exchange = "openstack",
-                                   .routing_key = "notifications.info",
-                                   .body = EVENT,
-                                   .body_bytes = strlen(EVENT)};
-        cel_log_set_sink(keep_log_line, s);
-        return s;
-}
-
-static site *site_new(void)
-{
-        site *s = site_alloc();
-
-        act(s, open_memory);
-        s->queue = (cel_queue){.exchange = "openstack"};
-        act(s, declare_queue);
-        return s;
-}
-
-static site *site_new_scripted(void)
-{
-        site *s = site_alloc();
-
-        s->scripted = malloc(sizeof(bus));
-        CHECK(s->scripted);
-        bus_init(s->scripted, &s->f);
-        s->scripted->only_counts = true;
-        s->transport = s->scripted->transport;
-        return s;
-}
-
-static void start(site *s)
-{
-        s->worker = fixture_spawn(&s->f, "worker", run_worker, s);
-}
-
-static void ask_to_stop(site *s)
-{
-        cel_future_complete(s->f.runtime->stop, 0, NULL);
-        fixture_settle(&s->f);
-}
-
-static void stop(site *s)
-{
-        ask_to_stop(s);
-        CHECK_RESULT(s->worker, 0);
-}
-
-static void site_free(site *s)
-{
-        if (s->scripted)
-                bus_fini(s->scripted);
-        else
-                cel_transport_free(s->transport);
-        fixture_free(&s->f);
-        cel_log_set_sink(NULL, NULL);
-        free(s->scripted);
-        free(s);
-}
-
-static void publish(site *s, unsigned n)
-{
-        while (n-- > 0)
-                act(s, publish_message);
-}
-
-static unsigned count_ready(site *s, const char *queue)
-{
-        s->queue = (cel_queue){.name = queue};
-        act(s, inspect_queue);
-        return s->state.messages;
-}
-
-/* The ledger of a worker that has ended. */
-static void check_queues(site *s, unsigned in_pool, unsigned dead)
-{
-        CHECK_INT(count_ready(s, POOL), in_pool);
-        CHECK_INT(count_ready(s, DEAD), dead);
-}
-
-/* The first dead letter. Borrowed until remove_message(). */
-static const cel_message *take_dead_letter(site *s)
-{
-        s->queue = (cel_queue){.name = DEAD, .passive = true};
-        act(s, take_message);
-        return cel_delivery_message(s->taken);
-}
-
-/* NULL: the header must be missing. */
-static void check_header(const cel_message *message, const char *name, const char *expected)
-{
-        cel_auto_free char *value = NULL;
-
-        CHECK_INT(cel_headers_get_str(message->headers, name, &value), expected ? 0 : CEL_ENOTFOUND);
-        if (expected)
-                CHECK_STR(value, expected);
-}
-
-static void advance_seconds(site *s, unsigned seconds)
-{
-        while (seconds-- > 0)
-                fixture_advance_ms(&s->f, SECOND);
-}
 
 /* --- The handler's results -------------------------------------------------------------------- */
 
@@ -475,6 +244,18 @@ TEST(a_worker_that_starts_after_the_stop_does_not_wait_for_the_broker)
         site_free(s);
 }
 
+TEST(a_stop_ends_a_start_that_waits_for_the_broker)
+{
+        site *s = site_new_scripted();
+
+        CHECK_INT(cel_future_new(&s->scripted->up), 0);
+        start(s);
+        CHECK_PENDING(s->worker);
+        stop(s);
+        CHECK_STR(s->log, "");
+        site_free(s);
+}
+
 TEST(cancellation_requeues_the_event_of_a_handler_that_ignores_the_cancellation)
 {
         site *s = site_new();
@@ -514,7 +295,7 @@ TEST(a_dead_letter_is_a_persistent_copy_with_the_reason)
         check_queues(s, 0, 1);
         CHECK_INT(count_in_log(s, "no such server"), 1);
 
-        const cel_message *letter = take_dead_letter(s);
+        const cel_message *letter = take_first(s, DEAD);
         CHECK_INT(letter->body_bytes, strlen(EVENT));
         CHECK_BYTES(letter->body, EVENT, strlen(EVENT));
         CHECK_STR(letter->message_id, "amqp-id");
@@ -545,7 +326,7 @@ TEST(a_reason_is_valid_utf8_of_at_most_1000_bytes)
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
                 s->reason = cases[i][0];
                 publish(s, 1);
-                check_header(take_dead_letter(s), "x-celadon-error", cases[i][1]);
+                check_header(take_first(s, DEAD), "x-celadon-error", cases[i][1]);
                 act(s, remove_message);
         }
         stop(s);
@@ -568,7 +349,7 @@ TEST(a_dead_letter_with_full_headers_has_no_reason)
         start(s);
         publish(s, 1);
         stop(s);
-        const cel_message *letter = take_dead_letter(s);
+        const cel_message *letter = take_first(s, DEAD);
         check_header(letter, "filler", filler);
         check_header(letter, "x-celadon-error", NULL);
         act(s, remove_message);
@@ -586,7 +367,7 @@ TEST(a_message_that_cannot_be_decoded_is_dead_lettered)
                 s->message.body = bodies[i];
                 s->message.body_bytes = strlen(bodies[i]);
                 publish(s, 1);
-                const cel_message *letter = take_dead_letter(s);
+                const cel_message *letter = take_first(s, DEAD);
                 CHECK_INT(letter->body_bytes, strlen(bodies[i]));
                 check_header(letter, "x-celadon-reason", "unprocessable");
                 act(s, remove_message);
@@ -654,7 +435,7 @@ TEST(a_full_dead_letter_queue_keeps_the_events_in_the_pool_through_a_stop)
         publish(s, 3);
         advance_seconds(s, 5);
         CHECK_INT(count_in_log(s, "NOTIFICATION-DEAD-LETTER-FAILED"), 2);
-        take_dead_letter(s);
+        take_first(s, DEAD);
         act(s, remove_message);
         advance_seconds(s, 1);
         ask_to_stop(s);
@@ -679,6 +460,106 @@ TEST(a_deleted_dead_letter_queue_is_declared_again)
         stop(s);
         CHECK_INT(count_in_log(s, "NOTIFICATION-DEAD-QUEUE-GONE"), 1);
         check_queues(s, 0, 3);
+        site_free(s);
+}
+
+/* --- Warnings --------------------------------------------------------------------------------- */
+
+TEST(a_plain_message_in_a_pool_reaches_the_handler_with_one_warning_per_minute)
+{
+        site *s = site_new();
+
+        s->message.body = "{\"order\": 17}";
+        s->message.body_bytes = strlen(s->message.body);
+        start(s);
+        for (unsigned minute = 1; minute <= 2; minute++) {
+                publish(s, 3);
+                CHECK_INT(count_in_log(s, "WORKER-PLAIN-MESSAGE"), minute);
+                advance_seconds(s, 60);
+        }
+        CHECK_INT(s->attempts, 6);
+        stop(s);
+        site_free(s);
+}
+
+static int handle_differently(cel_ctx *ctx, const cel_notification *event, void *arg)
+{
+        return handle_as_scripted(ctx, event, arg) + 1;
+}
+
+TEST(workers_that_share_a_queue_for_different_work_get_a_warning)
+{
+        static const char *const same[] = {"notifications", NULL}, *const more[] = {"notifications", "audit",
+                                                                                    NULL};
+        static const struct {
+                cel_worker_options second;
+                unsigned warnings;
+        } cases[] = {
+                {{.pool = POOL, .on_notification = handle_as_scripted, .topics = same}, 0},
+                {{.pool = "other", .on_notification = handle_differently}, 0},
+                {{.pool = POOL, .on_notification = handle_differently}, 1},
+                {{.pool = POOL, .on_notification = handle_as_scripted, .topics = more}, 1},
+                {{.pool = POOL, .on_notification = handle_as_scripted, .exchange = "nova"}, 1},
+                {{.queue = POOL, .on_notification = handle_as_scripted}, 1},
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                site *s = site_new();
+
+                start(s);
+                s->options = cases[i].second;
+                start(s);
+                CHECK_INT(count_in_log(s, "WORKER-QUEUE-SHARED"), cases[i].warnings);
+                stop(s);
+                site_free(s);
+        }
+}
+
+TEST(a_stall_is_logged_once_after_failing_events_have_held_every_handler_for_a_minute)
+{
+        site *s = site_new();
+
+        s->result = CEL_EIO;
+        start(s);
+        publish(s, 3);
+        advance_seconds(s, 100);
+        publish(s, 1);
+        advance_seconds(s, 59);
+        CHECK_INT(count_in_log(s, "WORKER-STALLED"), 0);
+        advance_seconds(s, 1);
+        CHECK_INT(count_in_log(s, "turn on retry_queue"), 1);
+        advance_seconds(s, 100);
+        s->result = CEL_HANDLED;
+        advance_seconds(s, 31);
+        CHECK_INT(count_in_log(s, "WORKER-STALLED"), 1);
+        CHECK_INT(count_in_log(s, "WORKER-RESUMED"), 1);
+        stop(s);
+        site_free(s);
+}
+
+static int ignore_the_deadline(cel_ctx *ctx, const cel_notification *event, void *arg)
+{
+        CEL_SHIELDED_MS(ctx, INT32_MAX);
+
+        return handle_as_scripted(ctx, event, arg);
+}
+
+TEST(slow_attempts_are_a_stall_only_beyond_their_deadline)
+{
+        site *s = site_new();
+
+        s->options.on_notification = ignore_the_deadline;
+        s->options.retry_queue = CEL_YES;
+        s->options.attempt_ms = 100000;
+        s->sleep_ms = 110000;
+        start(s);
+        publish(s, 4);
+        advance_seconds(s, 100);
+        CHECK_STR(s->log, "");
+        advance_seconds(s, 1);
+        CHECK_INT(count_in_log(s, "WORKER-STALLED"), 1);
+        advance_seconds(s, 9);
+        stop(s);
         site_free(s);
 }
 
@@ -725,6 +606,12 @@ TEST(invalid_options_are_errors)
                 {.on_notification = handle_as_scripted, .pool = ""},
                 {.on_notification = handle_as_scripted, .pool = long_name},
                 {.pool = POOL},
+                {.on_notification = handle_as_scripted, .queue = ""},
+                {.on_notification = handle_as_scripted, .queue = long_name + 1},
+                {.on_notification = handle_as_scripted, .queue = POOL, .pool = POOL},
+                {.on_notification = handle_as_scripted, .queue = POOL, .exchange = "nova"},
+                {.on_notification = handle_as_scripted, .queue = POOL, .retry_queue = CEL_NO + 1},
+                {.on_notification = handle_as_scripted, .pool = POOL, .declare = CEL_NO},
                 {.on_notification = handle_as_scripted, .pool = POOL, .attempt_ms = -1},
                 {.on_notification = handle_as_scripted, .pool = POOL, .attempt_ms = INT64_MAX},
                 {.on_notification = handle_as_scripted, .pool = POOL, .concurrency = 65536},
@@ -733,6 +620,7 @@ TEST(invalid_options_are_errors)
                 s->options = cases[i];
                 start(s);
                 CHECK_RESULT(s->worker, CEL_EINVAL);
+                CHECK_INT(count_in_log(s, "WORKER-START-FAILED"), i + 1);
         }
         site_free(s);
 }

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The worker's goal, with random events, outages, restarts and clock jumps: every good event is handled, and every bad event is kept. */
+#include "notify/test_worker.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { ROUNDS = 6, EVENTS = 120, ATTEMPT_MS = 2000, STEP_MS = 250, PATIENCE_S = 3600 };
+enum { RESTARTS_MAX = 10 }; /* fewer than the deliveries that make a dead letter */
+
+typedef enum event_kind { GOOD, FLAKY, REJECTED, FAILING, HANGING, KINDS_N } event_kind;
+
+typedef struct ledger {
+        site *site;             /* borrowed */
+        fixture_random *random; /* borrowed */
+        event_kind kinds[EVENTS];
+        unsigned finished[EVENTS]; /* how often each event was handled or rejected */
+        unsigned of_kind[KINDS_N];
+        unsigned running, running_retries;
+        bool has_outage, is_repaired;
+} ledger;
+
+static int result_for(const ledger *l, event_kind kind, unsigned attempt)
+{
+        if (l->has_outage || kind == FAILING || (kind == FLAKY && attempt < 3))
+                return CEL_EIO;
+        return kind == REJECTED ? CEL_REJECT : CEL_HANDLED;
+}
+
+static int handle_by_kind(cel_ctx *ctx, const cel_notification *event, void *arg)
+{
+        ledger *l = arg;
+        const json_int_t number = json_integer_value(json_object_get(event->message, "payload"));
+        const event_kind kind = l->is_repaired ? GOOD : l->kinds[number];
+
+        l->running++;
+        l->running_retries += event->attempt > 1;
+        CHECK(l->running <= l->site->options.concurrency);
+        CHECK(l->running_retries <= l->site->options.concurrency / 2);
+        int r = cel_sleep_ms(ctx, kind == HANGING ? INT32_MAX : fixture_random_below(l->random, 400));
+        l->running--;
+        l->running_retries -= event->attempt > 1;
+        if (r >= 0)
+                r = result_for(l, kind, event->attempt);
+        l->finished[number] += r >= 0;
+        return r;
+}
+
+static int publish_events(cel_ctx *ctx, void *arg)
+{
+        ledger *l = arg;
+
+        for (unsigned i = 0; i < EVENTS; i++) {
+                char body[100];
+
+                snprintf(body, sizeof(body),
+                         "{\"event_type\": \"x\", \"_unique_id\": \"%u\", \"payload\": %u}", i, i);
+                const cel_message message = {.routing_key = POOL, .body = body, .body_bytes = strlen(body)};
+                CHECK_INT(cel_publish(ctx, l->site->transport, &message, CEL_PUBLISH_MANDATORY), 0);
+                cel_sleep_ms(ctx, fixture_random_below(l->random, 500));
+        }
+        return 0;
+}
+
+static void choose_events(ledger *l)
+{
+        const unsigned good_percent = fixture_random_below(l->random, 90);
+
+        for (unsigned i = 0; i < EVENTS; i++) {
+                bool is_good = fixture_random_below(l->random, 100) < good_percent;
+
+                l->kinds[i] = is_good ? GOOD : (event_kind)fixture_random_below(l->random, KINDS_N);
+                l->of_kind[l->kinds[i]]++;
+        }
+}
+
+static void disturb_while_publishing(ledger *l)
+{
+        site *s = l->site;
+        cel_task *publisher = fixture_spawn(&s->f, "publisher", publish_events, l);
+
+        for (unsigned restarts = 0; !cel_future_done(cel_task_future(publisher));) {
+                unsigned fault = fixture_random_below(l->random, 40);
+
+                if (fault == 0)
+                        l->has_outage = !l->has_outage;
+                if (fault == 1)
+                        s->wall_offset_ms = (int64_t)fixture_random_below(l->random, 200000000) - 100000000;
+                if (fault == 2 && restarts++ < RESTARTS_MAX) {
+                        cancel_worker(s);
+                        start(s);
+                }
+                fixture_advance_ms(&s->f, STEP_MS);
+        }
+        l->has_outage = false;
+}
+
+/* Wait for all events of the kinds up to `last`. */
+static void await_events(ledger *l, event_kind last)
+{
+        unsigned seconds = 0;
+
+        for (unsigned i = 0; i < EVENTS; i++) {
+                while (l->kinds[i] <= last && l->finished[i] == 0) {
+                        CHECK(seconds++ < PATIENCE_S);
+                        advance_seconds(l->site, 1);
+                }
+        }
+}
+
+static void run_round(fixture_random *random, bool is_pool)
+{
+        site *s = site_new();
+        ledger l = {.site = s, .random = random};
+
+        s->options = (cel_worker_options){.pool = is_pool ? POOL : NULL,
+                                          .queue = is_pool ? NULL : POOL,
+                                          .retry_queue = is_pool ? CEL_YES : CEL_UNDECIDED,
+                                          .concurrency = 2 + fixture_random_below(random, 7),
+                                          .attempt_ms = ATTEMPT_MS,
+                                          .on_notification = handle_by_kind,
+                                          .arg = &l};
+        choose_events(&l);
+        start(s);
+        disturb_while_publishing(&l);
+        await_events(&l, REJECTED);
+        cancel_worker(s);
+        CHECK_INT(count_ready(s, POOL) + count_ready(s, RETRY), l.of_kind[FAILING] + l.of_kind[HANGING]);
+
+        l.is_repaired = true;
+        start(s);
+        await_events(&l, HANGING);
+        stop(s);
+        for (unsigned i = 0; i < EVENTS; i++)
+                CHECK_INT(l.finished[i], 1);
+        check_queues(s, 0, l.of_kind[REJECTED]);
+        CHECK_INT(count_ready(s, RETRY), 0);
+        site_free(s);
+}
+
+TEST(every_good_event_is_handled_and_every_bad_event_is_kept_until_a_repair)
+{
+        fixture_random random = fixture_random_new();
+
+        cel_log_set_level(CEL_LOG_ERROR);
+        for (unsigned round = 0; round < ROUNDS; round++)
+                run_round(&random, round % 2 == 1);
+        cel_log_set_level(CEL_LOG_INFO);
+}

@@ -1,0 +1,360 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A worker with a retry queue handles every good event, and keeps every bad event. C and Python run each scenario side by side.
+
+`make soak-worker` also runs the scenarios with the mark `soak`. Half of the events then come from pika, and half from amqplib."""
+
+import contextlib
+import functools
+import json
+import os
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from parts import FileBus, poll, process, run_program
+from parts.clock import WallClock
+from parts.cluster import Cluster
+from parts.example import Example, built_example, wait_for_consumers
+from parts.worker_site import DEAD, QUEUE, RETRY, WorkerSite, publish_with_amqplib, publish_with_pika
+from test_bridge_sdks import scripts  # noqa: F401
+from test_recipe_payments import short_consumer_timeout
+
+SOAK = bool(os.environ.get('CELADON_SOAK'))
+soak = pytest.mark.skipif(not SOAK, reason='make soak-worker runs this test')
+LANGUAGES = ['C', 'Python']
+HELD_MAX = 6  # the prefetch counts of both queues
+
+
+@pytest.fixture
+def open_sites(request):
+    producers = [publish_with_pika]
+    if SOAK:
+        producers.append(functools.partial(publish_with_amqplib, request.getfixturevalue('scripts')))
+
+    @contextlib.contextmanager
+    def open_on(broker):
+        with contextlib.ExitStack() as stack:
+            buses = [broker.vhost() for _ in LANGUAGES]
+            for bus in buses:
+                stack.callback(bus.delete)
+            yield [stack.enter_context(WorkerSite(bus, language, producers)) for bus, language in zip(buses, LANGUAGES)]
+
+    return open_on
+
+
+@pytest.fixture
+def sites(broker, open_sites):
+    with open_sites(broker) as both:
+        yield both
+
+
+def run_on(sites, scenario):
+    with ThreadPoolExecutor() as threads:
+        return dict(zip(LANGUAGES, threads.map(scenario, sites)))
+
+
+def in_both_languages(scenario):
+    """Makes a test of a function of one site. The function's result is noted in the summary."""
+    def test(sites, note):
+        results = run_on(sites, scenario)
+        if any(results.values()):
+            note(results)
+
+    return test
+
+
+# --- Bad events ---
+
+@pytest.mark.brokers
+@in_both_languages
+def test_failing_events_do_not_stop_the_good_events(site):
+    site.start()
+    site.publish((['failing'] + ['good'] * 99) * 30 if SOAK else ['failing', 'good'] * 5)
+    site.publish(['rejected', 'flaky'])
+    site.wait_handled(site.of_kind('good', 'flaky'))
+    site.wait_for_retry(site.of_kind('failing'))
+    site.stop()
+    assert site.audit() == {QUEUE: set(), RETRY: site.of_kind('failing'), DEAD: site.of_kind('rejected')}
+    assert set(site.count('handled').values()) == {1}
+
+
+@soak
+@in_both_languages
+def test_good_events_pass_100_and_200_failing_events_in_a_row(site):
+    site.declare()
+    site.start()
+    waits = []
+    for failing in 100, 200, 0:
+        *_, good = site.publish(['failing'] * failing + ['good'])
+        began = time.monotonic()
+        site.wait_handled([good], seconds=failing / 4)
+        waits.append(round(time.monotonic() - began))
+    assert site.finish() == 0
+    return f'waits of {waits} s'
+
+
+@soak
+@in_both_languages
+def test_a_lone_failing_event_backs_off(site):
+    site.start()
+    name, = site.publish(['failing'])
+    time.sleep(50)
+    assert 2 <= site.count('attempt')[name] <= 6
+    assert site.finish() == 0
+
+
+@soak
+@in_both_languages
+def test_hanging_events_do_not_stop_the_good_events(site):
+    site.start(timeout=2)
+    site.publish(['hanging'] * 8 + ['good'] * 300)
+    site.wait_handled(site.of_kind('good'))
+    site.finish()
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+@in_both_languages
+def test_an_event_that_crashes_the_process_leaves_a_quorum_queue_as_a_dead_letter(site):
+    site.declare()
+    crashing = site.publish(['crashing'])
+    site.publish(['good'] * 2)
+    for _ in range(15):
+        site.launch()
+        assert site.worker.wait_exit() == -signal.SIGKILL
+    site.start()
+    site.wait_for_log('15 deliveries')
+    site.wait_handled(site.publish(['good'] * 10))
+    site.stop()
+    assert site.audit()[DEAD] >= set(crashing)
+
+
+@soak
+@pytest.mark.parametrize('kind', ['quorum', 'classic'])
+def test_crashing_events_with_different_delivery_counts_lose_nothing(sites, kind):
+    def scenario(site):
+        site.declare(kind)
+        for crash in range(24):
+            if crash % 10 == 0:
+                site.publish(['good', 'crashing'])
+            site.launch()
+            assert site.worker.wait_exit() == -signal.SIGKILL
+        assert bool(site.audit()[DEAD]) == (kind == 'quorum')
+
+    run_on(sites, scenario)
+
+
+# --- Outages and restarts ---
+
+@soak
+@pytest.mark.parametrize('ignored', [0, 7])
+def test_an_outage_of_a_minute_makes_few_calls_and_no_dead_letter(sites, note, ignored):
+    def scenario(site):
+        site.declare()
+        site.publish((['ignored'] * ignored + ['good'] * (10 - ignored)) * 60)
+        site.begin_outage()
+        began = time.monotonic()
+        site.start()
+        time.sleep(60)
+        failures = sum(count for name, count in site.count('attempt').items() if name.startswith('good'))
+        assert 0 < failures <= HELD_MAX * (time.monotonic() - began + 1)
+        assert site.finish() == 0
+        return f'{failures} failed calls'
+
+    note(run_on(sites, scenario))
+
+
+@soak
+@pytest.mark.parametrize('end, duplicates_max', [(WorkerSite.kill, 10 * HELD_MAX), (WorkerSite.stop, 0)])
+def test_ten_restarts_lose_nothing(sites, rng, note, end, duplicates_max):
+    def scenario(site):
+        site.declare()
+        for pause in pauses:
+            site.start()
+            site.publish(['good', 'good', 'flaky', 'good', 'failing'] * 4, ms=50)
+            time.sleep(pause)
+            end(site)
+        site.start()
+        duplicates = site.finish()
+        assert duplicates <= duplicates_max
+        return f'{duplicates} duplicates'
+
+    pauses = [rng.uniform(0, 2) for _ in range(10)]
+    note(run_on(sites, scenario))
+
+
+@soak
+@in_both_languages
+def test_two_workers_share_the_events(site):
+    site.start()
+    site.start(consumers=2)
+    site.wait_handled(site.publish(['good'] * 120, ms=200))
+    assert all(sum(line.startswith('handled') for line in worker.log.items()) >= 30 for worker in site.workers)
+    assert site.workers[0].stop() == 0
+    assert site.finish() == 0
+
+
+@soak
+def test_consumer_timeouts_in_an_outage_lose_nothing(broker, sites):
+    def scenario(site):
+        site.declare()
+        site.start()
+        site.wait_handled(site.publish(['good'] * 12, ms=1500))
+        site.begin_outage()
+        site.publish(['good'] * 12)
+        time.sleep(100)  # more than 20 timeouts
+        site.finish()
+
+    with short_consumer_timeout(broker):
+        broker.evaluate('application:set_env(rabbit, consumer_timeout, 4000)')
+        run_on(sites, scenario)
+
+
+def start_with_retries(site):
+    site.declare()
+    site.start()
+    site.wait_for_retry(site.publish(['failing'] * 2))
+    site.publish(['failing', 'flaky', 'good', 'good'] * 30, ms=20)
+
+
+@soak
+def test_a_restart_of_the_broker_and_a_memory_alarm_lose_nothing(restartable_broker, sites, note):
+    run_on(sites, start_with_retries)
+    with restartable_broker.memory_alarm():
+        run_on(sites, lambda site: site.wait_for_log('WORKER-RETRY-QUEUE-FAILED'))
+    restartable_broker.stop()
+    restartable_broker.start()
+    note(f'duplicates: {run_on(sites, WorkerSite.finish)}')
+
+
+@soak
+def test_the_restart_of_a_clusters_node_loses_nothing(open_sites, note):
+    with Cluster(frugal=True) as cluster, open_sites(cluster) as sites:
+        run_on(sites, start_with_retries)
+        for node in {site.bus.leader(RETRY) for site in sites}:
+            node.sync()
+            node.kill()
+            run_on(sites, lambda site: site.wait_handled(site.of_kind('good')))
+            cluster.mend()
+        run_on(sites, lambda site: site.publish(['flaky'] * 4))
+        run_on(sites, lambda site: site.wait_handled(site.of_kind('flaky')))
+        note(f'duplicates: {run_on(sites, WorkerSite.finish)}')
+
+
+@soak
+@in_both_languages
+def test_retries_of_a_host_whose_clock_is_a_day_ahead_are_handled(site):
+    clock = WallClock()
+    clock.jump(86400)
+    site.start(environment=clock.environment)
+    site.wait_for_retry(site.publish(['failing'] * 4))
+    site.stop()
+    site.start()
+    assert site.finish() == 0
+
+
+# --- Faults of the retry queue ---
+
+@pytest.mark.long
+@pytest.mark.brokers
+@in_both_languages
+def test_a_denied_copy_is_retried_in_place(site):
+    site.start(url=site.bus.url(site.bus.add_user(['^orders', '^$', '^orders'])))
+    site.publish(['failing', 'good'] * 2)
+    site.wait_for_log('"write" on amq.default')
+    assert site.finish() == 0
+
+
+@soak
+@in_both_languages
+def test_a_full_retry_queue_is_reported_as_a_stall_and_loses_nothing(site):
+    site.bus.set_policy('full', f'^{RETRY}$', {'max-length': 2, 'overflow': 'reject-publish'})
+    site.start()
+    site.publish(['failing', 'good'] * 30)
+    site.wait_for_log('length limit')
+    site.wait_for_log('WORKER-STALLED', seconds=90)
+    site.finish()
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+@in_both_languages
+def test_a_deleted_retry_queue_returns_without_a_failure(site):
+    site.start()
+    site.bus.delete_queue(RETRY)
+    site.wait_for_log('NOTIFICATION-DEAD-QUEUE-GONE')
+    site.wait_handled(site.publish(['flaky'] * 4))
+    assert site.finish() == 0
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+@in_both_languages
+def test_a_pool_that_gives_up_its_retry_queue_gets_the_retries_back_by_a_move(site):
+    listing = 'bridge', 'dead-letters', 'list', '--queue', RETRY, '--json', '--url', site.bus.url()
+    move = 'bus', 'move', '--url', site.bus.url(), RETRY, QUEUE
+    site.start(pool=QUEUE, retry_queue=True)
+    for command in listing, move:
+        done = run_program(*command)
+        assert done.returncode == 1 and 'stop all of its workers' in done.stderr
+    site.wait_for_retry(site.publish(['failing'] * 3))
+    site.stop()
+    poll(lambda: site.bus.queue(RETRY).ready == 3, 'the requeued retries')
+    site.repair()
+    site.start(pool=QUEUE)
+    site.wait_for_log('WORKER-RETRY-QUEUE-UNREAD')
+    assert ['planned failure' in json.loads(line)['error'] for line in run_program(*listing).stdout.splitlines()] == [True] * 3
+    assert run_program(*move).returncode == 0
+    assert site.finish() == 0
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+@in_both_languages
+def test_a_worker_without_a_retry_queue_needs_no_permission_for_that_queue(site):
+    site.declare()
+    site.start(url=site.bus.url(site.bus.add_user([r'^orders\.dead$', '^$', '^orders$'])), concurrency=1)
+    site.wait_handled(site.publish(['good']))
+    site.stop()
+    assert not [line for line in site.worker.log.items() if RETRY in line or 'warn' in line.lower() or 'error' in line.lower()]
+
+
+def test_a_listing_by_queue_matches_plain_dead_letters_of_a_worker_and_of_the_bridge(bus):
+    bus.bind_queue(DEAD, 'other', [], durable=True)
+    for origin in 'worker', 'queue':
+        bus.publish(b'{"order": 17}', b'{"order": 18}', exchange='', key=DEAD, properties={'type': 'created'},
+                    **{'x-celadon-reason': 'rejected', f'x-celadon-origin-{origin}': QUEUE})
+    done = run_program('bridge', 'dead-letters', 'list', '--queue', DEAD, '--url', bus.url(), '--json',
+                       '--match', 'json:/order eq 17', '--match', 'event_type eq created')
+    assert (done.returncode, len(done.stdout.splitlines())) == (0, 2)
+
+
+# --- The examples in C ---
+
+def test_the_queue_worker_runs_on_the_embedded_broker(tmp_path):
+    bus = FileBus(tmp_path / 'bus.db')
+    with open('/dev/full', 'w') as full, Example(built_example('queue-worker'), bus.url(), stdout=full) as worker:
+        worker.log.first(lambda line: 'WORKER-QUEUE-DECLARED' in line)
+        bus.publish(b'not JSON', b'{"order": 17}', exchange='', key=QUEUE)
+        worker.log.first(lambda line: 'retried in 2 s' in line)
+        assert worker.stop() == 0
+    assert [bus.queue(name).ready for name in (QUEUE, RETRY, DEAD)] == [0, 1, 1]
+    with open(tmp_path / 'output', 'w') as output, Example(built_example('queue-worker'), bus.url(), stdout=output):
+        poll(lambda: (tmp_path / 'output').read_text() == 'order 17\n', 'the retry')
+
+
+def test_sigterm_ends_a_worker_that_waits_for_its_broker():
+    with Example(built_example('queue-worker'), f'rabbit://127.0.0.1:{process.free_port()}/') as worker:
+        worker.log.first(lambda line: 'TRANSPORT-DOWN' in line)
+        assert worker.stop() == 0
+
+
+@pytest.mark.long
+def test_the_pool_example_keeps_a_plain_message_as_a_dead_letter(bus, api):
+    with Example(built_example('worker'), env={'TRANSPORT_URL': bus.notifying_url(), 'API_URL': api.url, 'POOL': QUEUE}):
+        wait_for_consumers(bus, QUEUE, 1)
+        bus.publish(b'{"order": 17}', exchange='', key=QUEUE)
+        letter, = bus.take(DEAD, 1)
+    assert '"queue"' in letter.headers['x-celadon-error']
