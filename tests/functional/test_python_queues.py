@@ -2,7 +2,9 @@
 """bus.worker(queue=…), bus.publish() and worker.stats()."""
 
 import asyncio
+import contextlib
 import gzip
+import http.client
 import uuid
 
 import pytest
@@ -124,6 +126,32 @@ async def test_a_published_message_is_persistent_json_with_an_id_and_without_del
     assert (message.body, message.headers) == (b'{"order": 17}', {'tenant': 'a'})
     assert (message.properties['delivery_mode'], message.properties['content_type']) == (2, 'application/json')
     assert uuid.UUID(message.properties['message_id'])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('first', ['worker', 'bridge'])
+@in_a_loop
+async def test_a_worker_replies_to_the_caller_of_an_inbound_route_in_both_start_orders(bus, start_bridge, caplog, first):
+    async def handle(event):
+        with contextlib.suppress(aio.MessageUndeliverable):
+            await link.publish(event.reply_to, {'booked': event.payload['order']}, correlation_id=event.correlation_id)
+
+    def call():
+        with contextlib.closing(http.client.HTTPConnection('127.0.0.1', port, timeout=PATIENCE_S)) as connection:
+            connection.request('POST', '/orders', b'{"order": 17}', {'Content-Type': 'application/json'})
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    port = process.free_port()
+    config = (f'transport: {bus.url()}\nhttp: {{listen: "127.0.0.1:{port}"}}\n'
+              'routes: [{name: orders, from: {http: /orders}, to: {queue: orders, reply: true}}]\n')
+    if first == 'bridge':
+        await asyncio.to_thread(start_bridge(config).ready)
+    async with aio.connect(bus.url()) as link, link.worker(handle, queue=QUEUE):
+        if first == 'worker':
+            await asyncio.to_thread(start_bridge(config).ready)
+        assert await asyncio.to_thread(call) == (200, b'{"booked": 17}')
+    assert 'TRANSPORT-AS-IT-IS' not in caplog.text
 
 
 @in_a_loop
