@@ -12,6 +12,7 @@
 #include "bridge/route/journal.h"
 #include "bridge/route/park.h"
 #include "bridge/route/source.h"
+#include "bridge/tracing/exporter.h"
 
 #include <stdio.h>
 
@@ -27,7 +28,8 @@ typedef struct bridge {
         bridge_fleet fleet;
         bridge_reloader reloader;
         bridge_watch watch;
-        bridge_entries *entries; /* owned; NULL: requests come in nowhere */
+        bridge_entries *entries;   /* owned; NULL: requests come in nowhere */
+        bridge_exporter *exporter; /* owned */
 } bridge;
 
 /* --- Starting --------------------------------------------------------------------------------- */
@@ -216,7 +218,12 @@ int bridge_run(cel_ctx *ctx, const bridge_options *options)
         int r = bridge_fleet_open(ctx, options->config, &b.fleet);
 
         if (r >= 0)
+                r = bridge_exporter_open(ctx, &b.exporter);
+        if (r >= 0) {
+                b.fleet.exporter = b.exporter;
+                bridge_exporter_configure(b.exporter, options->config->tracing);
                 r = bridge_watch_open(ctx, &b.fleet, &b.watch);
+        }
         if (r >= 0)
                 r = bridge_entries_open(ctx, &b.fleet, &b.entries);
         if (r >= 0) {
@@ -239,5 +246,6 @@ int bridge_run(cel_ctx *ctx, const bridge_options *options)
         bridge_entries_close(ctx, b.entries);
         bridge_watch_close(ctx, &b.watch);
         bridge_fleet_close(ctx, &b.fleet);
+        bridge_exporter_close(ctx, b.exporter); /* last, so that no message is held during the flush */
         return r;
 }

@@ -4,8 +4,8 @@
 bridge_sources = files('bridge.c', 'reload.c')
 
 # Each folder adds its files to bridge_sources and unit_tests. The folders go from the lowest layer to the highest.
-foreach folder : ['text', 'http', 'yaml', 'verdict', 'api', 'event', 'flow', 'config', 'letter', 'request', 'route', 'fleet', 'inbound',
-                  'admin', 'inspect']
+foreach folder : ['text', 'http', 'yaml', 'verdict', 'api', 'event', 'flow', 'config', 'letter', 'request', 'tracing', 'route', 'fleet',
+                  'inbound', 'admin', 'inspect']
         subdir(folder)
 endforeach
 bridge_sources += custom_target('page', output: 'page.c', input: ['page/index.html', 'page/page.css', 'page/page.js'],

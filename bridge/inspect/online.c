@@ -7,6 +7,7 @@
 #include "bridge/inspect/look.h"
 #include "bridge/inspect/time_limit.h"
 #include "bridge/request/target.h"
+#include "bridge/tracing/collector.h"
 #include "bridge/verdict/verdict.h"
 #include "bridge/yaml/checks.h"
 
@@ -203,6 +204,8 @@ int bridge_check_apis(cel_ctx *ctx, const bridge_config *config, bridge_findings
         if (scope)
                 cel_scope_close(ctx, scope);
         cel_event_free(look.turn);
+        if (config->tracing && r >= 0)
+                bridge_collector_check(ctx, config->tracing, findings);
         return cel_ctx_canceled(ctx) ? CEL_ECANCELED : r < 0 ? cel_fail(ctx, r, "out of memory") : 0;
 }
 

@@ -35,6 +35,14 @@ int bridge_request_new(const bridge_route_config *route, const bridge_event *eve
 int bridge_request_complete(bridge_request *request, const bridge_attempt *attempt,
                             cel_http_request *ret_http);
 
+/* The event's own trace context; borrowed. NULL: the event has no valid value. */
+const char *bridge_request_traceparent(const bridge_request *request);
+const char *bridge_request_tracestate(const bridge_request *request);
+
+/* Send `traceparent` in place of the event's value, also in a request that is already completed. A header that the route sets stays as it is.
+ * Owns:   the request borrows `traceparent` until the next call. */
+void bridge_request_set_traceparent(bridge_request *request, const char *traceparent);
+
 /* The body; borrowed. With `compression`, the first bridge_request_complete() replaces the body. */
 const char *bridge_request_body(const bridge_request *request, size_t *ret_bytes);
 

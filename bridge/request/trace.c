@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/request/trace.h"
 
+#include "base/random.h"
 #include "bridge/event/message.h"
 
 #include <celadon/error.h>
 #include <string.h>
 
-enum { TRACE_AT = 3, SPAN_AT = 36, FLAGS_AT = 53, WHOLE = 55 };
+enum { FLAGS_AT = 53, FLAG_SAMPLED = 1, FLAG_RANDOM = 2 };
 enum { PARENT_MAX = 512, STATE_MAX = 512, LONG_ENTRY = 128 };
 
 static bool is_hex(const char *text, size_t n)
@@ -22,16 +23,46 @@ static bool is_zero(const char *text, size_t n)
 /* The form is version-trace-span-flags. Of a version that is not known, what looks like version 00 counts. */
 bool bridge_trace_is_parent(const char *text)
 {
-        if (!text || strlen(text) < WHOLE || text[2] != '-' || text[SPAN_AT - 1] != '-' ||
-            text[FLAGS_AT - 1] != '-')
+        if (!text || strlen(text) < BRIDGE_TRACEPARENT_BYTES || text[2] != '-' ||
+            text[BRIDGE_SPAN_ID_AT - 1] != '-' || text[FLAGS_AT - 1] != '-')
                 return false;
-        if (!is_hex(text, 2) || !is_hex(text + TRACE_AT, 32) || !is_hex(text + SPAN_AT, 16) ||
-            !is_hex(text + FLAGS_AT, 2))
+        if (!is_hex(text, 2) || !is_hex(text + BRIDGE_TRACE_ID_AT, BRIDGE_TRACE_ID_DIGITS) ||
+            !is_hex(text + BRIDGE_SPAN_ID_AT, BRIDGE_SPAN_ID_DIGITS) || !is_hex(text + FLAGS_AT, 2))
                 return false;
-        if (is_zero(text + TRACE_AT, 32) || is_zero(text + SPAN_AT, 16) || memcmp(text, "ff", 2) == 0)
+        if (is_zero(text + BRIDGE_TRACE_ID_AT, BRIDGE_TRACE_ID_DIGITS) ||
+            is_zero(text + BRIDGE_SPAN_ID_AT, BRIDGE_SPAN_ID_DIGITS) || memcmp(text, "ff", 2) == 0)
                 return false;
-        return !text[WHOLE] || (memcmp(text, "00", 2) != 0 && text[WHOLE] == '-' &&
-                                strlen(text) <= PARENT_MAX && !bridge_has_control(text, strlen(text)));
+        return !text[BRIDGE_TRACEPARENT_BYTES] ||
+               (memcmp(text, "00", 2) != 0 && text[BRIDGE_TRACEPARENT_BYTES] == '-' &&
+                strlen(text) <= PARENT_MAX && !bridge_has_control(text, strlen(text)));
+}
+
+unsigned bridge_trace_flags(const char *traceparent)
+{
+        char digit = traceparent[FLAGS_AT + 1];
+
+        return (unsigned)(digit <= '9' ? digit - '0' : digit - 'a' + 10) & (FLAG_SAMPLED | FLAG_RANDOM);
+}
+
+bool bridge_trace_is_sampled(const char *traceparent)
+{
+        return traceparent && bridge_trace_flags(traceparent) & FLAG_SAMPLED;
+}
+
+void bridge_trace_make_child(const char *parent, char ret_child[BRIDGE_TRACEPARENT_BYTES + 1])
+{
+        static const char hex[] = "0123456789abcdef";
+        uint64_t id = 0;
+
+        while (id == 0)
+                cel__random_bytes(&id, sizeof(id));
+        memcpy(ret_child, parent, BRIDGE_TRACEPARENT_BYTES);
+        ret_child[0] = ret_child[1] = '0';
+        for (unsigned i = 0; i < BRIDGE_SPAN_ID_DIGITS; i++, id >>= 4)
+                ret_child[BRIDGE_SPAN_ID_AT + i] = hex[id & 15];
+        ret_child[FLAGS_AT] = '0';
+        ret_child[FLAGS_AT + 1] = hex[bridge_trace_flags(parent)];
+        ret_child[BRIDGE_TRACEPARENT_BYTES] = '\0';
 }
 
 /* Remove entries of more than `n_max` characters, from the end, until the rest is short enough. */
@@ -101,7 +132,7 @@ bridge_trace_id bridge_trace_id_parse(const char *traceparent)
         bridge_trace_id id = {""};
 
         if (bridge_trace_is_parent(traceparent))
-                memcpy(id.text, traceparent + TRACE_AT, sizeof(id.text) - 1);
+                memcpy(id.text, traceparent + BRIDGE_TRACE_ID_AT, sizeof(id.text) - 1);
         return id;
 }
 

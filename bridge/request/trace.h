@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Trace context (W3C). The bridge records no spans, so it passes on what an event belongs to as it is: a span of its own would be one
- * that nobody finds. */
+ * The W3C trace context of an event: the headers traceparent and tracestate. */
 #ifndef CELADON_BRIDGE_TRACE_H
 #define CELADON_BRIDGE_TRACE_H
 
@@ -9,8 +8,26 @@
 
 #include <stdbool.h>
 
+/* The layout of version 00. */
+enum {
+        BRIDGE_TRACE_ID_AT = 3,
+        BRIDGE_TRACE_ID_DIGITS = 32,
+        BRIDGE_SPAN_ID_AT = 36,
+        BRIDGE_SPAN_ID_DIGITS = 16,
+        BRIDGE_TRACEPARENT_BYTES = 55,
+};
+
 /* Is this a traceparent? NULL is none. */
 bool bridge_trace_is_parent(const char *text);
+
+/* The flags of a valid traceparent that the standard defines: "sampled" and "random". */
+unsigned bridge_trace_flags(const char *traceparent);
+
+/* `traceparent` is valid or NULL. */
+bool bridge_trace_is_sampled(const char *traceparent);
+
+/* Write the traceparent of a new span in the trace of the valid `parent`: version 00, a random span id, and no unknown flags. */
+void bridge_trace_make_child(const char *parent, char ret_child[BRIDGE_TRACEPARENT_BYTES + 1]);
 
 /* Make a tracestate fit into the 512 characters that everybody passes on: entries are removed as the standard has it, those of more than
  * 128 characters first, and from the end. Returns false if nothing is left that may be sent. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/attempt.h"
 
+#include "base/wall_clock.h"
 #include "bridge/request/answer.h"
 #include "bridge/request/response_headers.h"
 #include "bridge/request/target.h"
@@ -9,6 +10,7 @@
 #include "bridge/route/request_memory.h"
 #include "bridge/route/settle.h"
 #include "bridge/route/waiting.h"
+#include "bridge/tracing/exporter.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -120,6 +122,40 @@ int bridge_send(cel_ctx *ctx, bridge_route *route, cel_http_request *http, bridg
         return 0;
 }
 
+static bool needs_span(const bridge_delivery *d)
+{
+        return d->route->fleet && bridge_exporter_is_on(d->route->fleet->exporter) &&
+               bridge_trace_is_sampled(bridge_request_traceparent(d->request));
+}
+
+/* As bridge_send(). A canceled request gets a span too, because the API may already have recorded a child of that span. */
+static int send_in_span(cel_ctx *ctx, bridge_delivery *d, cel_http_request *http, bridge_outcome *ret_outcome,
+                        cel_http_response **ret_response)
+{
+        cel_time begun = cel_ctx_now(ctx);
+        bridge_span span = {
+                .parent = bridge_request_traceparent(d->request),
+                .tracestate = bridge_request_tracestate(d->request),
+                .start_ns = cel__wall_clock_ns(),
+                .method = http->method,
+                .url = http->url,
+                .route = d->route->config->name,
+                .queue = d->message->queue,
+                .event_id = bridge_shown_key(d),
+                .attempt = d->attempts.history.n + 1,
+        };
+
+        bridge_trace_make_child(span.parent, span.traceparent);
+        bridge_request_set_traceparent(d->request, span.traceparent);
+        int r = bridge_send(ctx, d->route, http, &d->attempts, ret_outcome, ret_response);
+        bridge_request_set_traceparent(d->request, span.parent);
+
+        span.end_ns = span.start_ns + (cel_ctx_now(ctx).ns - begun.ns);
+        span.outcome = r < 0 ? NULL : ret_outcome;
+        bridge_exporter_add(ctx, d->route->fleet->exporter, &span);
+        return r;
+}
+
 int bridge_make_attempt(cel_ctx *ctx, bridge_delivery *d, bridge_outcome *ret_outcome,
                         cel_http_response **ret_response)
 {
@@ -150,7 +186,8 @@ int bridge_make_attempt(cel_ctx *ctx, bridge_delivery *d, bridge_outcome *ret_ou
                 return 0;
         }
         bridge_memory_update(d);
-        r = bridge_send(ctx, route, &http, &d->attempts, ret_outcome, &response);
+        r = needs_span(d) ? send_in_span(ctx, d, &http, ret_outcome, &response)
+                          : bridge_send(ctx, route, &http, &d->attempts, ret_outcome, &response);
         if (r >= 0 && caller)
                 judge_for_caller(caller, &response, ret_outcome);
         else if (r >= 0 && route->config->from.response_queue && ret_outcome->verdict.class == BRIDGE_OK)
