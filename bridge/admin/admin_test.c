@@ -637,6 +637,7 @@ TEST(only_other_events_push_an_event_out_of_the_failed_events)
 
         world_init(&w);
         bridge_journal_refusal(&w.watch.journal, "hooks", "k", 400, "unprocessable", "not JSON");
+        CHECK(failed_events_say(&w, "refused"));
         for (int i = 0; i < 300; i++)
                 bridge_journal_failure(&d, "retry");
         json_t *all = ask_json(&w, "/failed-events", 200);
@@ -649,6 +650,9 @@ TEST(only_other_events_push_an_event_out_of_the_failed_events)
         for (int i = 0; i < BRIDGE_FAILED_EVENTS_MAX - 1; i++)
                 bridge_journal_failure(&d, "too_large");
         CHECK(failed_events_say(&w, "\"failures\": 300") && !says(&w, "refused"));
+        all = ask_json(&w, "/failed-events", 200);
+        CHECK_INT(json_array_size(all), BRIDGE_FAILED_EVENTS_MAX);
+        json_decref(all);
         world_fini(&w);
 }
 
@@ -776,4 +780,47 @@ TEST(a_sample_is_written_as_prometheus_reads_it)
                 CHECK_STR(text.bytes, expected);
         }
         bridge_text_fini(&text);
+}
+
+static bool has_note(world *w, cel_time now, bool with_details, const char *text)
+{
+        json_auto_t *notes = json_array();
+
+        bridge_watch_find_notes(&w->watch, now, with_details, notes);
+        cel_auto_free char *all = json_dumps(notes, 0);
+
+        return strstr(all, text) != NULL;
+}
+
+TEST(one_retryable_failure_gets_a_note_after_a_minute_and_a_rejection_does_not)
+{
+        const cel_time failed = {.ns = 1};
+        world w;
+
+        world_init(&w);
+        w.routes[0].failures = 1;
+        w.routes[0].meter.failing_since = failed;
+        CHECK(!has_note(&w, cel_time_add_ms(failed, 60000), true, "is failing"));
+        w.routes[0].breaker.failing_since = failed;
+        CHECK(!has_note(&w, cel_time_add_ms(failed, 59999), true, "is failing"));
+        CHECK(has_note(&w, cel_time_add_ms(failed, 60000), true, "route a is failing: 1 failed attempt and"));
+        CHECK(has_note(&w, cel_time_add_ms(failed, 599500), true, "no success in the last 10m\""));
+        world_fini(&w);
+}
+
+TEST(the_note_on_a_failing_route_has_its_own_last_error_except_for_other_hosts)
+{
+        const cel_time now = {.ns = 1};
+        world w;
+
+        world_init(&w);
+        w.routes[0].failures = 3;
+        bridge_journal_refusal(&w.watch.journal, "a", "k", 500, "retry", "older");
+        bridge_journal_refusal(&w.watch.journal, "a", "k", 500, "retry", "private");
+        bridge_journal_refusal(&w.watch.journal, "b.c", "k", 500, "retry", "other");
+        CHECK(has_note(&w, now, true, "private"));
+        CHECK(has_note(&w, now, false, "route a is failing") && !has_note(&w, now, false, "private"));
+        w.routes[0].paused = true;
+        CHECK(!has_note(&w, now, true, "is failing"));
+        world_fini(&w);
 }

@@ -86,4 +86,12 @@ void bridge_put_routes(cel_ctx *ctx, const bridge_watch *watch, const bridge_cho
 /* The JSON object of one route. Returns NULL if out of memory. */
 json_t *bridge_route_json(const bridge_watch *watch, bridge_any_route any, cel_time now);
 
+/* --- failing.c -------------------------------------------------------------------------------- */
+
+/* Has the route failed repeatedly, or for long, since its last success? */
+bool bridge_route_keeps_failing(bridge_any_route any, cel_time now);
+
+/* The note on such a route, as a JSON string. Only `with_details` adds the last error. Returns NULL if out of memory. */
+json_t *bridge_failing_route_note(bridge_any_route any, cel_time now, bool with_details);
+
 #endif

@@ -34,6 +34,8 @@ typedef struct bridge_tally {
         uint64_t dropped;      /* requests with a 2xx response whose messages were all dropped */
         char refusal[256];     /* the status and reason of the latest refused request, or "" */
         int64_t refused_at_ms; /* since 1970 */
+
+        uint64_t consecutive_refusals; /* since the last accepted request */
         bridge_answer_count answers[BRIDGE_ANSWERS_MAX];
         unsigned answers_n;
         bridge_histogram phases[BRIDGE_ANSWER_PHASES];

@@ -5,8 +5,10 @@
 #include <string.h>
 
 /* A route that reads no parameter would lose the query's data without notice. */
-static bool accepts_query(bridge_incoming *in, const bridge_entry_config *entry)
+bool bridge_entry_check_query(bridge_incoming *in)
 {
+        const bridge_entry_config *entry = in->entry->config;
+
         if (!in->request->head.query || entry->reads_query)
                 return true;
         bridge_text_printf(&in->outcome.reason,
@@ -36,7 +38,7 @@ const bridge_entry_config *bridge_entry_find(const bridge_config *config, bridge
                 if (!bridge_entry_path_fits(&entry->segments, &in->path))
                         continue;
                 if (strcmp(entry->method, method) == 0)
-                        return accepts_query(in, entry) ? entry : NULL;
+                        return entry;
                 if (!strstr(methods, entry->method))
                         snprintf(methods + strlen(methods), sizeof(methods) - strlen(methods), "%s%s",
                                  *methods ? ", " : "", entry->method);

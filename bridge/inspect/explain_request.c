@@ -95,6 +95,8 @@ static int explain(const bridge_config *config, bridge_incoming *in, json_t **re
                 return 0;
         in->entry->config = entry;
         in->entry->guard.config = &entry->guard;
+        if (http->status == 0 && !bridge_entry_check_query(in))
+                return 0;
         if (in->body.n > entry->message_bytes_max)
                 bridge_entry_too_large(in);
         else if (http->status == 0 && read_webhook(in) && !bridge_challenge_answer_body(in) &&

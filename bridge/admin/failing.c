@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Recognizes and describes a route that keeps failing. A quiet route has too few events to open its circuit breaker, and an inbound route has
+ * no circuit breaker. One failure between successes is normal. */
+#include "bridge/admin/routes.h"
+
+#include "bridge/text/json.h"
+#include "bridge/yaml/checks.h"
+
+#include <string.h>
+
+enum {
+        CONSECUTIVE_FAILURES = 3,
+        FAILING_MS = 60 * 1000, /* with a long backoff, three failures would take hours */
+};
+
+/* A rejection ends the circuit breaker's run of failures, so one rejected event never counts as a lasting failure. */
+static bool attempts_keep_failing(const bridge_route *route, cel_time now)
+{
+        return route->failures >= CONSECUTIVE_FAILURES ||
+               (route->failures > 0 && route->breaker.failing_since.ns > 0 &&
+                bridge_ms_between(route->meter.failing_since, now) >= FAILING_MS);
+}
+
+/* Includes the events that were dead-lettered without a request. */
+static unsigned long long count_consecutive_dead_letters(const bridge_route *route)
+{
+        return route->dead - route->meter.dead_at_last_success;
+}
+
+/* Borrowed from the journal. NULL if the failures of other routes have replaced the route's failures. */
+static const char *find_last_error(const bridge_route *route)
+{
+        const bridge_journal *journal = route->journal;
+
+        for (uint64_t age = 1; age <= journal->failures_n && age <= BRIDGE_FAILURES_MAX; age++) {
+                const bridge_failure *failure =
+                        &journal->failures[(journal->failures_n - age) % BRIDGE_FAILURES_MAX];
+
+                if (strcmp(failure->route, route->config->name) == 0)
+                        return failure->error;
+        }
+        return NULL;
+}
+
+bool bridge_route_keeps_failing(bridge_any_route any, cel_time now)
+{
+        if (any.entry)
+                return any.entry->tally->consecutive_refusals >= CONSECUTIVE_FAILURES;
+        return attempts_keep_failing(any.route, now) ||
+               count_consecutive_dead_letters(any.route) >= CONSECUTIVE_FAILURES;
+}
+
+json_t *bridge_failing_route_note(bridge_any_route any, cel_time now, bool with_details)
+{
+        const bridge_route *route = any.route;
+        const char *error = route ? find_last_error(route) : any.entry->tally->refusal;
+        bridge_text text = {.bytes_max = SIZE_MAX / 2};
+
+        bridge_text_printf(&text, "route %s ", bridge_any_route_name(any));
+        if (!route) {
+                bridge_text_printf(&text, "has refused its last %llu requests",
+                                   (unsigned long long)any.entry->tally->consecutive_refusals);
+        } else if (attempts_keep_failing(route, now)) {
+                int64_t seconds = bridge_ms_between(route->meter.failing_since, now) / 1000;
+
+                bridge_text_printf(&text, "is failing: %llu failed attempt%s and no success in the last %s",
+                                   (unsigned long long)route->failures, route->failures == 1 ? "" : "s",
+                                   bridge_duration((seconds + 1) * 1000).text);
+        } else {
+                bridge_text_printf(&text, "has dead-lettered its last %llu events",
+                                   count_consecutive_dead_letters(route));
+        }
+        if (with_details && error)
+                bridge_text_printf(&text, "; last error: %s", error);
+        json_t *note = text.error == 0 ? bridge_json_text(text.bytes) : NULL;
+
+        bridge_text_fini(&text);
+        return note;
+}
