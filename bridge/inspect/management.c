@@ -163,8 +163,8 @@ static const struct {
         {"/api/policies/%", offsetof(bridge_broker_view, policies), true},
         {"/api/operator-policies/%", offsetof(bridge_broker_view, operators), true},
         {"/api/vhost-limits/%", offsetof(bridge_broker_view, limits), true},
-        {"/api/nodes?columns=name,mem_alarm,disk_free_alarm,partitions", offsetof(bridge_broker_view, nodes),
-         true},
+        {"/api/nodes?columns=name,running,mem_alarm,disk_free_alarm,partitions",
+         offsetof(bridge_broker_view, nodes), true},
 };
 
 static int ask_all(cel_ctx *ctx, const asking *a, bridge_broker_view *view)

@@ -1,4 +1,4 @@
-bridge_sources += files('brokers.c', 'check_certificates.c', 'check_change.c', 'check_definitions.c',
+bridge_sources += files('brokers.c', 'check_certificates.c', 'check_change.c', 'check_definitions.c', 'check_delay_queue.c',
                         'check_inbound.c', 'check_source.c', 'dead_letters.c', 'definitions.c', 'explain.c', 'explain_request.c', 'export_file.c', 'looking.c',
                         'management.c', 'online.c', 'permissions.c', 'policy.c', 'queue_settings.c', 'replay.c', 'sample.c', 'scan.c', 'scan_republish.c', 'scan_requeue.c',
                         'tap.c', 'time_limit.c', 'traps.c', 'where.c')

@@ -23,6 +23,9 @@ void bridge_judge_queue(bridge_findings *findings, const bridge_queue_use *use, 
  * bridge_policies_preview(). */
 void bridge_judge_deletion(bridge_findings *findings, const bridge_queue_use *use, const json_t *queue);
 
+/* Does the queue keep each message that it dead-letters until the target queue has confirmed the message? */
+bool bridge_dead_letters_at_least_once(const json_t *queue);
+
 /* Does what a source dead-letters come back to it? `queues_named` is of bridge_name_queues(). */
 void bridge_judge_circle(bridge_findings *findings, const bridge_queue_use *use, const json_t *queues_named);
 
@@ -40,6 +43,9 @@ void bridge_judge_failover(bridge_findings *findings, const bridge_queue_use *us
 
 /* Does a node of the broker take no messages, or not see the others? `nodes` is the management API's array of them. */
 void bridge_judge_nodes(bridge_findings *findings, const json_t *nodes);
+
+/* Is a node unreachable, and does the queue lack its statistics? A queue's leader reports these, and they include the policy and the counts. */
+bool bridge_queue_is_cut_off(const json_t *queue, const json_t *nodes);
 
 /* Does the broker refuse to senders what their quorum queues would take? `version` is RabbitMQ's, `queues` as above. */
 void bridge_judge_version(bridge_findings *findings, const char *version, const json_t *queues);

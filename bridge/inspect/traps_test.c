@@ -345,6 +345,22 @@ TEST(nodes_that_take_no_messages_or_do_not_see_each_other_are_wrong)
         json_decref(nodes);
 }
 
+TEST(an_unreachable_node_is_a_risk_and_explains_a_queue_without_statistics)
+{
+        told t = {0};
+        bridge_findings findings = {.on_finding = on_finding, .arg = &t};
+        json_auto_t *nodes = json_pack("[{s:s, s:b}]", "name", "a", "running", true);
+        json_auto_t *reported = json_pack("{s:{}}", "effective_policy_definition");
+        json_auto_t *unreported = json_object();
+
+        CHECK(!bridge_queue_is_cut_off(unreported, nodes));
+        json_array_append_new(nodes, json_pack("{s:s, s:b}", "name", "b", "running", false));
+        CHECK(bridge_queue_is_cut_off(unreported, nodes) && !bridge_queue_is_cut_off(reported, nodes));
+        bridge_judge_nodes(&findings, nodes);
+        CHECK_INT(count(&findings), 1);
+        CHECK_TOLD(t, "risk: RabbitMQ's node b is down");
+}
+
 TEST(quorum_queues_of_several_nodes_want_a_rabbitmq_that_finds_their_new_leader)
 {
         static const struct {

@@ -12,7 +12,7 @@ from parts import poll, releases, run_program
 from parts.cluster import Cluster
 from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report, binding
 from parts.production import ROOT, policy_commands
-from parts.rabbitmq import PASSWORD
+from parts.rabbitmq import PASSWORD, connect
 
 
 def wait_for_finding(site, finding, is_present=True):
@@ -74,6 +74,24 @@ def test_doctor_reports_the_pitfall(bus, api, row):
     wait_for_finding(site, finding)
 
 
+def check_doctor_with_one_link_cut(cluster, bus, api):
+    """The management API's node loses its link to the node of the queue `far`. The bridge's node reaches both nodes."""
+    asked, connected, far = cluster.nodes
+    site = Diagnosed(bus, api.url, {'from': {'queue': 'far'}})
+    site.write_config(site.url.replace(f':{asked.port}/', f':{connected.port}/'))
+    bus.set_policy('far', '^far$', {'delivery-limit': 10**9}, priority=100)
+    with connect(far.port, bus.name) as connection:
+        connection.channel().queue_declare('far', durable=True, auto_delete=False, arguments={'x-queue-type': 'quorum', 'x-quorum-initial-group-size': 1})
+    missed_policy, unreachable = '"far": a quorum queue with delivery-limit 20', f'node {far.name} is down, or a network partition'
+    wait_for_finding(site, missed_policy, False)
+    assert unreachable not in site.doctor().problems
+
+    cluster.cut_links(far, [asked])
+    poll(lambda: '"far": its policy' in site.doctor().unseen, 'a queue without statistics')
+    report = site.doctor()
+    assert unreachable in report.risk and missed_policy not in report.problems and report.wrong == ''
+
+
 @pytest.mark.long
 @pytest.mark.brokers
 def test_doctor_reports_the_pitfalls_of_a_cluster_and_accepts_the_policy_of_the_checklist(api):
@@ -97,6 +115,7 @@ def test_doctor_reports_the_pitfalls_of_a_cluster_and_accepts_the_policy_of_the_
             wait_for_finding(site, slow, False)
             bus.set_policy('older', '^orders$', {'overflow': 'reject-publish'})
             wait_for_finding(site, 'set consumer-disconnected-timeout to 5000 in the queue\'s policy "older"')
+            check_doctor_with_one_link_cut(cluster, bus, api)
 
 
 @pytest.mark.brokers

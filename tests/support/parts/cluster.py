@@ -40,12 +40,16 @@ class Cluster:
     def mend(self):
         self.start([node for node in self.nodes if not node.is_running()])
 
+    def cut_links(self, node, peers):
+        """Until its restart, `node` reaches none of `peers`."""
+        others = ', '.join(f"'{other.name}'" for other in peers if other is not node)
+        for step in 'erlang:set_cookie(N, partitioned)', 'erlang:disconnect_node(N)':
+            node.evaluate(f'[{step} || N <- [{others}]]')
+
     @contextlib.contextmanager
     def partitioned(self, node):
         """To be used in a `with`: `node` reaches no other node, but clients still reach `node`. It is restarted afterwards."""
-        others = ', '.join(f"'{other.name}'" for other in self.nodes if other is not node)
-        for step in 'erlang:set_cookie(N, partitioned)', 'erlang:disconnect_node(N)':
-            node.evaluate(f'[{step} || N <- [{others}]]')
+        self.cut_links(node, self.nodes)
         try:
             yield
         finally:
