@@ -78,7 +78,8 @@ static result convert(example e)
         snprintf(text, sizeof(text), "POST %s HTTP/1.1\r\nHost: localhost\r\n%s\r\n",
                  e.target ? e.target : "/in/eu", e.headers);
         CHECK(bridge_http_head_read(text, strlen(text), &request.head, &why) >= 0);
-        bool is_accepted = bridge_entry_find(config, &in) && bridge_guard_check_head(NULL, &in);
+        bool is_accepted = bridge_entry_find(config, &in) && bridge_entry_check_query(&in) &&
+                           bridge_guard_check_head(NULL, &in);
 
         if (strstr(e.headers, GZIP))
                 CHECK_INT(bridge_gzip(e.body, strlen(e.body), &in.body), 0);

@@ -11,11 +11,12 @@ import typing
 
 import pytest
 
-from parts import Admin, Client, entry_config, poll, process, run_program
+from parts import Admin, Client, bridge_config, entry_config, poll, process, run_program
 from parts.browser import Browser
 from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report
 
 TOKEN = 'the-token-of-the-sender'
+PARK = {'ladder': ['1h']}
 DELAY = {'x-queue-type': 'quorum', 'x-message-ttl': 600000, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'orders',
          'x-dead-letter-strategy': 'at-least-once', 'x-overflow': 'reject-publish'}
 
@@ -40,7 +41,7 @@ class Shop(Diagnosed):
         self.admin = Admin(start_bridge(self.config, services=False).ready())
 
     def write_config(self, transport):
-        self.config = entry_config(transport, *self.routes, port=self.client.port, park={'ladder': ['1h']},
+        self.config = entry_config(transport, *self.routes, port=self.client.port, park=PARK,
                                    admin={'listen': f'127.0.0.1:{self._admin_port}'})
         self.path.write_text(self.config)
 
@@ -65,8 +66,7 @@ class Shop(Diagnosed):
 
     def deny_default_exchange(self):
         """Without the inbound route in the file, only retries and dead letters need the permission."""
-        self.routes.pop()
-        Diagnosed.write_config(self, self.url)
+        self.path.write_text(bridge_config(self.url, self.routes[0], park=PARK))
         configure, write, read = self.permissions
         self.set_permissions(self.user, [configure, write.replace(r'amq\.default|', ''), read])
 
@@ -122,7 +122,7 @@ TROUBLES = {
     'the user may not write to amq.default': Trouble(
         healthy=lambda shop: shop.publish(204),
         provoke=Shop.deny_default_exchange,
-        doctor='wrong: .*amq.default'),
+        doctor='wrong: the bridge cannot publish retries .*amq.default'),
     'a policy deletes a delay queue': Trouble(
         settings={'hooks_queue': DELAY},
         healthy=lambda shop: shop.post(202),
@@ -214,7 +214,7 @@ def test_refused_query_strings_count_as_unrouted_requests_but_the_requests_of_ch
 def test_check_online_reports_a_denied_default_exchange_after_the_queues_exist(open_shop):
     shop = open_shop()
     shop.deny_default_exchange()
-    assert "'amq.default'" in shop.check_online().wrong
+    assert re.fullmatch("the bridge cannot publish retries .*'amq.default'.*", shop.check_online().wrong)
     shop.set_permissions(shop.user, shop.permissions)
     assert shop.check_online().wrong == ''
 
