@@ -281,3 +281,22 @@ TEST(random_text_is_read_or_refused_as_by_jansson)
         }
         CHECK(read_n > 1000);
 }
+
+TEST(skipping_a_container_ignores_brackets_and_escaped_quotes_in_strings_at_any_offset)
+{
+        for (int padding = 0; padding < 50; padding++) {
+                char text[256];
+                int n = snprintf(text, sizeof(text), "[%*s{\"]\\\\\": [\"%*s\\\"}\\\\\\\"[\", {}]}], [1]",
+                                 padding, "", padding, "");
+                int value_n = n - (int)strlen(", [1]");
+
+                for (int cut = 1; cut <= n; cut++) {
+                        cel_auto_free char *part =
+                                malloc((size_t)cut); /* without a NUL, for the sanitizers */
+
+                        memcpy(part, text, (size_t)cut);
+                        CHECK_INT(cel__json_skip_value(part, part + cut) - part,
+                                  cut < value_n ? cut : value_n);
+                }
+        }
+}

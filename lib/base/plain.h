@@ -23,6 +23,22 @@ enum { CEL__CHUNK_BYTES = 16, CEL__WORD_BYTES = 8 };
 typedef int8_t cel__chunk __attribute__((vector_size(CEL__CHUNK_BYTES)));
 typedef uint8_t cel__bytes __attribute__((vector_size(CEL__CHUNK_BYTES)));
 
+/* Turn the result of a comparison into one bit for each byte. The first byte has the lowest bit. */
+static inline unsigned cel__chunk_bits(cel__chunk marks)
+{
+#ifdef __SSE2__
+        return (unsigned)_mm_movemask_epi8((__m128i)marks);
+#else
+        const uint64_t adder = UINT64_C(0x0101010101010101); /* sums a word's bytes in its highest byte */
+        cel__bytes bits = (cel__bytes)marks &
+                          (cel__bytes){1, 2, 4, 8, 16, 32, 64, 128, 1, 2, 4, 8, 16, 32, 64, 128};
+        uint64_t halves[2];
+
+        memcpy(halves, &bits, sizeof(halves));
+        return (unsigned)(halves[0] * adder >> 56 | (halves[1] * adder >> 56) << 8);
+#endif
+}
+
 /* Count the leading plain bytes among the `n` bytes at `at`. `n` is the size of a chunk or a word. A word
  * is padded with zeros, which are not plain. */
 static inline size_t cel__plain_at(const uint8_t *at, size_t n)
@@ -33,7 +49,7 @@ static inline size_t cel__plain_at(const uint8_t *at, size_t n)
         cel__chunk next = (cel__chunk)((cel__bytes)chunk + 1); /* makes 0x7f negative, too */
         cel__chunk others = (next <= ' ') | (chunk == '"') | (chunk == '\\');
 #ifdef __SSE2__
-        return (size_t)__builtin_ctz((unsigned)_mm_movemask_epi8((__m128i)others) | 1u << CEL__CHUNK_BYTES);
+        return (size_t)__builtin_ctz(cel__chunk_bits(others) | 1u << CEL__CHUNK_BYTES);
 #else
         uint64_t marks[2];
 
