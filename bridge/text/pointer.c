@@ -4,6 +4,7 @@
 #include "bridge/text/json.h"
 
 #include <celadon/error.h>
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -95,59 +96,64 @@ bool bridge_pointer_index(const char *token, size_t *ret_index)
 
 /* --- Finding ---------------------------------------------------------------------------------- */
 
-/* A value of the text, by offsets: it needs no more memory than jansson's would, which is what `mem_max` counts. Members are linked from
- * the last to the first, since of several with one name the last counts. The first item is the whole text, so 0 can stand for none. */
+/* An entry of the index: a value of the text, by offsets. An item needs no more memory than jansson's value would, which `mem_max` counts.
+ * The children of an array or an object are listed only when a pointer first leads there, so most of a large text is merely skipped.
+ * The first item is the whole text, so the position 0 can mean "not found". */
 typedef struct item {
         uint32_t name, name_end, begin, end;
-        uint32_t last, before; /* its last member, and the member before it */
-        uint8_t kind;
-        bool has_escapes, name_has_escapes;
+        uint32_t children, children_end; /* positions in the index; 0: not listed yet */
+        bool name_has_escapes;
 } item;
 
-static int list_items(const char *text, size_t n, bridge_text *items)
+static item *item_at(const bridge_text *items, uint32_t position)
 {
-        uint32_t open[BRIDGE_POINTER_DEPTH_MAX + 1]; /* by depth */
-        cel__json_reader r;
-
-        items->bytes_max = SIZE_MAX / 2;
-        cel__json_reader_init(&r, text, n <= UINT32_MAX ? n : 0, CEL__JSON_PYTHON, BRIDGE_POINTER_DEPTH_MAX);
-        for (uint32_t count = 0; cel__json_next(&r) && bridge_text_room(items, sizeof(item));) {
-                item *all = (item *)items->bytes;
-                unsigned depth = r.depth - r.is_open;
-
-                if (r.value.kind == CEL__JSON_END) {
-                        all[open[depth]].end = (uint32_t)(r.value.end - text);
-                        continue;
-                }
-                all[count] = (item){.name = r.name.kind ? (uint32_t)(r.name.begin - text) : 0,
-                                    .name_end = r.name.kind ? (uint32_t)(r.name.end - text) : 0,
-                                    .begin = (uint32_t)(r.value.begin - text),
-                                    .end = (uint32_t)(r.value.end - text),
-                                    .before = depth > 0 ? all[open[depth - 1]].last : 0,
-                                    .kind = (uint8_t)r.value.kind,
-                                    .has_escapes = r.value.has_escapes,
-                                    .name_has_escapes = r.name.has_escapes};
-                if (depth > 0)
-                        all[open[depth - 1]].last = count;
-                open[depth] = count++;
-                items->n += sizeof(item);
-        }
-        int error = items->error < 0 || r.error == CEL_ENOMEM ? CEL_ENOMEM : 0;
-        if (error < 0 || r.error < 0)
-                bridge_text_fini(items);
-        return error;
+        return (item *)items->bytes + position;
 }
 
-/* Returns its index, 0 if there is none, or CEL_ENOMEM. */
-static int64_t find_member(const char *text, const item *all, const item *object, const char *name)
+static uint32_t count_items(const bridge_text *items)
+{
+        return (uint32_t)(items->n / sizeof(item));
+}
+
+/* Errors are in items->error. */
+static void add_item(bridge_text *items, const char *text, const cel__json *name, const cel__json *value)
+{
+        const item added = {.name = name->kind ? (uint32_t)(name->begin - text) : 0,
+                            .name_end = name->kind ? (uint32_t)(name->end - text) : 0,
+                            .begin = (uint32_t)(value->begin - text),
+                            .end = (uint32_t)(value->end - text),
+                            .name_has_escapes = name->has_escapes};
+
+        bridge_text_put(items, &added, sizeof(added));
+}
+
+/* Errors are in items->error. */
+static void list_children(bridge_text *items, const char *text, uint32_t position)
+{
+        item parent = *item_at(items, position); /* the index moves when it grows */
+        cel__json_reader reader;
+
+        cel__json_reader_init(&reader, text + parent.begin, parent.end - parent.begin, CEL__JSON_OUTLINE, 1);
+        cel__json_next(&reader);
+        parent.children = count_items(items);
+        while (cel__json_next(&reader) && reader.value.kind != CEL__JSON_END)
+                add_item(items, text, &reader.name, &reader.value);
+        parent.children_end = count_items(items);
+        *item_at(items, position) = parent;
+}
+
+/* Returns the position of the last member with this name, 0 if there is none, or CEL_ENOMEM. */
+static int64_t find_member(const bridge_text *items, const char *text, const item *object, const char *name)
 {
         size_t name_n = strlen(name), n;
 
-        for (uint32_t i = object->last; i > 0; i = all[i].before) {
-                if (!all[i].name_has_escapes && all[i].name_end - all[i].name != name_n + 2)
+        for (uint32_t i = object->children_end - 1; i >= object->children; i--) {
+                const item *member = item_at(items, i);
+
+                if (!member->name_has_escapes && member->name_end - member->name != name_n + 2)
                         continue;
-                const cel__json written = {CEL__JSON_NAME, all[i].name_has_escapes, text + all[i].name,
-                                           text + all[i].name_end};
+                const cel__json written = {CEL__JSON_NAME, member->name_has_escapes, text + member->name,
+                                           text + member->name_end};
                 cel_auto_free char *copy = NULL;
                 const char *said = cel__json_said(&written, &n, &copy);
 
@@ -159,19 +165,45 @@ static int64_t find_member(const char *text, const item *all, const item *object
         return 0;
 }
 
-/* Likewise. What is no array has no items. */
-static uint32_t find_in_array(const item *all, const item *array, const char *token)
+/* Returns the position of the member or array element that `token` names, 0 if there is none, or CEL_ENOMEM. */
+static int64_t find_child(bridge_text *items, const char *text, uint32_t position, const char *token)
 {
-        uint32_t found = array->last;
-        size_t index, n = 0;
+        if (item_at(items, position)->children == 0)
+                list_children(items, text, position);
+        const item *parent = item_at(items, position);
+        size_t index;
 
-        for (uint32_t i = array->last; i > 0; i = all[i].before)
-                n++;
-        if (!bridge_pointer_index(token, &index) || index >= n)
+        if (items->error < 0)
+                return CEL_ENOMEM;
+        if (parent->children == parent->children_end)
                 return 0;
-        while (++index < n)
-                found = all[found].before;
-        return found;
+        if (text[parent->begin] == '{')
+                return find_member(items, text, parent, token);
+        if (!bridge_pointer_index(token, &index) || index >= parent->children_end - parent->children)
+                return 0;
+        return parent->children + (int64_t)index;
+}
+
+/* As bridge_pointer_narrow(). Returns 1, 0 if there is no such value, or CEL_ENOMEM. */
+static int narrow_with_index(const bridge_pointer *pointer, bridge_text *items, const char **text, size_t *n)
+{
+        int64_t position = 0;
+
+        items->bytes_max = SIZE_MAX / 2;
+        if (items->n == 0)
+                add_item(items, *text, &(cel__json){0}, &(cel__json){.begin = *text, .end = *text + *n});
+        if (items->error < 0)
+                return CEL_ENOMEM;
+        for (size_t i = 0; i < pointer->tokens_n; i++) {
+                position = find_child(items, *text, (uint32_t)position, pointer->tokens[i]);
+                if (position <= 0)
+                        return (int)position;
+        }
+        const item *found = item_at(items, (uint32_t)position);
+
+        *text += found->begin;
+        *n = found->end - found->begin;
+        return 1;
 }
 
 /* Narrow the JSON text at *text to the member or array element that `token` names. Returns false if there is none. */
@@ -203,37 +235,30 @@ bool bridge_pointer_narrow(const bridge_pointer *pointer, const char **text, siz
         return found;
 }
 
-static int find_without_index(const bridge_pointer *pointer, const char *text, size_t n, cel__json *ret_found)
+static void trim_spaces(const char **text, size_t *n)
 {
-        cel__json_reader reader;
-
-        if (!bridge_pointer_narrow(pointer, &text, &n))
-                return 0;
-        cel__json_reader_init(&reader, text, n, CEL__JSON_PYTHON, BRIDGE_POINTER_DEPTH_MAX);
-        if (cel__json_next(&reader))
-                *ret_found = (cel__json){reader.value.kind, reader.value.has_escapes, reader.value.begin,
-                                         reader.is_open ? text + n : reader.value.end};
-        return reader.error == CEL_ENOMEM ? CEL_ENOMEM : 0;
+        while (*n > 0 && isspace((unsigned char)(*text)[*n - 1]))
+                (*n)--;
+        for (; *n > 0 && isspace((unsigned char)**text); (*n)--)
+                (*text)++;
 }
 
 int bridge_pointer_find(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,
                         cel__json *ret_found)
 {
+        cel__json_reader reader;
+
         *ret_found = (cel__json){CEL__JSON_NONE};
-        if (!items)
-                return find_without_index(pointer, text, n, ret_found);
-        int r = items->n > 0 ? 0 : list_items(text, n, items);
-        const item *all = (const item *)items->bytes, *at = all;
-
-        for (size_t i = 0; i < pointer->tokens_n && at; i++) {
-                int64_t found = at->kind == CEL__JSON_OBJECT ? find_member(text, all, at, pointer->tokens[i])
-                                                             : find_in_array(all, at, pointer->tokens[i]);
-
-                if (found <= 0)
-                        return (int)found;
-                at = &all[found];
-        }
-        if (at)
-                *ret_found = (cel__json){at->kind, at->has_escapes, text + at->begin, text + at->end};
-        return r;
+        trim_spaces(&text, &n);
+        int r = items && n > 0 && n <= UINT32_MAX ? narrow_with_index(pointer, items, &text, &n)
+                                                  : bridge_pointer_narrow(pointer, &text, &n);
+        if (r < 0)
+                bridge_text_fini(items); /* the index may be incomplete */
+        if (r <= 0)
+                return r;
+        cel__json_reader_init(&reader, text, n, CEL__JSON_PYTHON, BRIDGE_POINTER_DEPTH_MAX);
+        if (cel__json_next(&reader))
+                *ret_found = (cel__json){reader.value.kind, reader.value.has_escapes, reader.value.begin,
+                                         reader.is_open ? text + n : reader.value.end};
+        return reader.error == CEL_ENOMEM ? CEL_ENOMEM : 0;
 }

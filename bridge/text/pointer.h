@@ -25,9 +25,10 @@ int bridge_pointer_parse(const char *text, size_t n, bridge_pointer *ret_pointer
 
 void bridge_pointer_fini(bridge_pointer *pointer);
 
-/* Find the slice that it points to in the `n` bytes of `text`, which are JSON as Python writes it; NONE: there is nothing, or it is no JSON.
- * `items` is empty, or has the text's items from an earlier call: so a text is read once, however many pointers look into it.
- * With NULL for `items`, the text must be valid JSON, and the search needs no memory.
+/* Find the value at `pointer` in the `n` bytes of `text`. The kind of *ret_found is NONE if there is no such value. The text must be
+ * empty, or already validated as JSON as Python writes it. In any other text, the result is an arbitrary slice of the text.
+ * `items` is empty, or has the text's index from earlier calls, so that many pointers cost little more than one pointer.
+ * With NULL for `items`, the search needs no memory.
  * Owns:   what is in `items` is yours; free it with bridge_text_fini().
  * Errors: CEL_ENOMEM. */
 int bridge_pointer_find(const bridge_pointer *pointer, const char *text, size_t n, bridge_text *items,

@@ -11,7 +11,7 @@ static const char document[] = "{\"foo\": [\"bar\", \"baz\"], \"\": 0, \"a/b\": 
                                "\"g|h\": 4, \"i\\\\j\": 5, "
                                "\"k\\\"l\": 6, \" \": 7, \"m~n\": 8}";
 
-/* The pointer finds this slice of the text, or "", also when the text has been read before, and without an index if the text is JSON. */
+/* The pointer finds this slice of the text, or "", also when the text has been read before, and without an index. */
 static void check_found(const char *text, const char *written, const char *expected)
 {
         bridge_text items = {0};
@@ -20,7 +20,7 @@ static void check_found(const char *text, const char *written, const char *expec
         cel__json found;
 
         CHECK_INT(bridge_pointer_parse(written, strlen(written), &pointer, &why), 0);
-        for (unsigned i = 0; i < 2 + (items.n > 0); i++) {
+        for (unsigned i = 0; i < 3; i++) {
                 CHECK_INT(bridge_pointer_find(&pointer, text, strlen(text), i < 2 ? &items : NULL, &found),
                           0);
                 cel_auto_free char *slice = found.kind ? strndup(found.begin, cel__json_bytes(&found))
@@ -54,7 +54,8 @@ TEST(a_pointer_to_nothing_finds_nothing)
         for (size_t i = 0; i < sizeof(nothing) / sizeof(nothing[0]); i++)
                 check_found(document, nothing[i], "");
         check_found("", "", "");
-        check_found("{\"a\": 1", "/a", "");
+        check_found("[]", "/0", "");
+        check_found("{}", "/", "");
 }
 
 TEST(of_several_members_with_one_name_the_last_counts)
@@ -65,6 +66,31 @@ TEST(of_several_members_with_one_name_the_last_counts)
         check_found(text, "/a/b", "19.90");
         check_found(text, "/a/c", "");
         check_found(text, "/x/1", "{}");
+}
+
+TEST(a_value_excludes_the_whitespace_around_it)
+{
+        check_found("\n {\"a\" : [ 1\t, NaN\r\n] } \n", "/a/1", "NaN");
+        check_found("\n [ 1 ] \n", "", "[ 1 ]");
+}
+
+TEST(the_index_lists_only_the_containers_on_a_pointers_path_and_only_once)
+{
+        static const char text[] = "{\"id\": 7, \"lines\": [1, 2, 3]}";
+        const bridge_pointer id = {(char *[]){(char *)"id", NULL}, 1};
+        const bridge_pointer line = {(char *[]){(char *)"lines", (char *)"2", NULL}, 2};
+        bridge_text items = {0};
+        cel__json found;
+
+        CHECK_INT(bridge_pointer_find(&id, text, strlen(text), &items, &found), 0);
+        size_t three_items = items.n;
+
+        for (int i = 0; i < 2; i++) {
+                CHECK_INT(bridge_pointer_find(&line, text, strlen(text), &items, &found), 0);
+                CHECK(found.kind == CEL__JSON_INTEGER && *found.begin == '3');
+                CHECK_INT(items.n, 2 * three_items);
+        }
+        bridge_text_fini(&items);
 }
 
 TEST(what_is_no_pointer_is_refused_with_a_reason)
