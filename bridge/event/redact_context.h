@@ -29,4 +29,7 @@ bool bridge_is_secret(const char *name, size_t n);
  * Returns false, and appends nothing, if there is no secret. After true, check out->error. */
 bool bridge_hide_tokens(const char *text, size_t n, const char *instead, bridge_text *out);
 
+/* Returns what bridge_hide_tokens() would return, at a fraction of its cost. */
+bool bridge_has_tokens(const char *text, size_t n);
+
 #endif

@@ -7,6 +7,21 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* The memory estimate must agree with the redaction, also for the text in an envelope. */
+static void check_estimate(const char *text)
+{
+        json_auto_t *envelope = json_pack("{s:s, s:s}", "oslo.version", "2.0", "oslo.message", text);
+        cel_auto_free char *wrapped = json_dumps(envelope, 0);
+
+        for (int i = 0; i < 2; i++, text = wrapped) {
+                bridge_text out = {.bytes_max = SIZE_MAX / 2};
+
+                CHECK_INT(bridge_has_tokens(text, strlen(text)),
+                          bridge_hide_tokens(text, strlen(text), BRIDGE_NO_TOKEN, &out));
+                bridge_text_fini(&out);
+        }
+}
+
 static void check_hidden(const char *text, const char *expected)
 {
         bridge_text out = {.bytes_max = SIZE_MAX / 2};
@@ -15,6 +30,7 @@ static void check_hidden(const char *text, const char *expected)
         if (expected)
                 CHECK_STR(out.bytes, expected);
         bridge_text_fini(&out);
+        check_estimate(text);
 }
 
 TEST(a_token_is_hidden_wherever_a_release_of_oslo_messaging_puts_it)
@@ -32,6 +48,7 @@ TEST(a_token_is_hidden_wherever_a_release_of_oslo_messaging_puts_it)
                      "\\\"gAAA\\\", \\\"n\\\": 1.50}\"}",
                      "{\"oslo.version\": \"2.0\", \"oslo.message\": \"{\\\"_context_auth_token\\\": null, "
                      "\\\"n\\\": 1.50}\"}");
+        check_hidden("{\"_contextoken\": 1}", "{\"_contextoken\": null}");
         check_hidden("[{\"x\": {\"_context_password\": [1, {\"a\": \"]\"}]}}]",
                      "[{\"x\": {\"_context_password\": null}}]");
 }
@@ -142,6 +159,7 @@ TEST(texts_within_texts_are_read_to_a_depth_that_a_stack_has_room_for)
 
                 CHECK_INT(bridge_hide_tokens(text, strlen(text), BRIDGE_NO_TOKEN, &out), texts <= 4);
                 CHECK_INT(bridge_is_oslo_body(text, strlen(text)), texts <= 4);
+                check_estimate(text);
                 bridge_text_fini(&out);
                 free(text);
         }

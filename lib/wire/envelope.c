@@ -50,8 +50,7 @@ static bool unescape(const uint8_t *text, size_t n, char *to, size_t *ret_n)
         return true;
 }
 
-/* Open the envelope if it is the one that Python writes: 1, or 0: try it the other way. */
-static int open_usual(const char *body, size_t n, cel__envelope *envelope)
+int cel__envelope_open_usual(const char *body, size_t n, cel__envelope *envelope)
 {
         if (n < PREFIX_BYTES + SUFFIX_BYTES || memcmp(body, prefix, PREFIX_BYTES) != 0 ||
             memcmp(body + n - SUFFIX_BYTES, suffix, SUFFIX_BYTES) != 0)
@@ -115,7 +114,7 @@ int cel__envelope_open(const void *body, size_t n, cel__envelope *ret_envelope, 
                 cel__explain(why, why_bytes, "the body is empty");
                 return CEL_EDECODE;
         }
-        int r = open_usual(body, n, ret_envelope);
+        int r = cel__envelope_open_usual(body, n, ret_envelope);
         if (r == 0)
                 r = open_any(body, n, ret_envelope, why, why_bytes);
         return r < 0 ? r : 0;

@@ -28,6 +28,10 @@ typedef struct cel__envelope {
 int cel__envelope_open(const void *body, size_t n, cel__envelope *ret_envelope, char *why, size_t why_bytes);
 void cel__envelope_fini(cel__envelope *envelope);
 
+/* Only the fast path of cel__envelope_open(). Returns 1 for an envelope that is written exactly as Python writes it, and 0 for any other body.
+ * Errors: CEL_ENOMEM. */
+int cel__envelope_open_usual(const char *body, size_t n, cel__envelope *envelope);
+
 /* cel__json_pick() of the message; the envelope keeps the texts. */
 int cel__envelope_pick(cel__envelope *envelope, cel__picking picking, char *why, size_t why_bytes);
 
