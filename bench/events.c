@@ -6,9 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ID_DIGITS = 32, PAYMENT_BYTES = 500 };
+enum { ID_DIGITS = 32, PAYMENT_BYTES = 500, PATTERN_BYTES_MAX = 120 * 1024 };
 
 static const char id_placeholder[] = "################################";
+static char *pattern; /* the body of events_publish(), with a placeholder for each id */
 
 /* `text` as a JSON document; the caller frees it. */
 static char *dump(json_t *document)
@@ -61,7 +62,14 @@ static size_t publish_body(amqp_connection_state_t conn, const char *exchange, c
                 .content_encoding = amqp_cstring_bytes("utf-8"),
                 .delivery_mode = AMQP_DELIVERY_PERSISTENT,
         };
+        const char *traceparent = getenv("CELADON_BENCH_TRACEPARENT");
+        amqp_table_entry_t header = {amqp_cstring_bytes("traceparent"), {.kind = AMQP_FIELD_KIND_UTF8}};
 
+        if (traceparent) {
+                header.value.value.bytes = amqp_cstring_bytes(traceparent);
+                properties._flags |= AMQP_BASIC_HEADERS_FLAG;
+                properties.headers = (amqp_table_t){.num_entries = 1, .entries = &header};
+        }
         if (id) {
                 properties._flags |= AMQP_BASIC_MESSAGE_ID_FLAG;
                 properties.message_id = amqp_cstring_bytes(id);
@@ -73,19 +81,33 @@ static size_t publish_body(amqp_connection_state_t conn, const char *exchange, c
         return strlen(body);
 }
 
+void events_load_pattern(const char *path)
+{
+        static char loaded[PATTERN_BYTES_MAX];
+        FILE *file = fopen(path, "re");
+
+        if (!file || fread(loaded, 1, sizeof(loaded) - 1, file) == 0 || !feof(file)) {
+                fprintf(stderr, "%s must be a readable file of less than %zu bytes\n", path,
+                        sizeof(loaded) - 1);
+                exit(1);
+        }
+        fclose(file);
+        pattern = loaded;
+}
+
 /* The JSON is encoded only once, because the publisher shares the cores with the contender. */
 size_t events_publish(amqp_connection_state_t conn, const char *exchange, const char *key, long number)
 {
-        static char *pattern;
-        char id[ID_DIGITS + 1], body[1024];
+        char id[ID_DIGITS + 1], body[PATTERN_BYTES_MAX];
 
         if (!pattern)
                 pattern = notification(id_placeholder);
         snprintf(id, sizeof(id), "%032lx", number);
         snprintf(body, sizeof(body), "%s", pattern);
-        for (char *at = body; (at = strchr(at, *id_placeholder));)
+        for (char *at = body; (at = strstr(at, id_placeholder));)
                 memcpy(at, id, ID_DIGITS);
-        return publish_body(conn, exchange, key, NULL, body);
+        return publish_body(conn, exchange, key,
+                            strncmp(body, "{\"oslo.", strlen("{\"oslo.")) == 0 ? NULL : id, body);
 }
 
 size_t events_publish_payment(amqp_connection_state_t conn, const char *exchange, const char *key,

@@ -10,14 +10,17 @@ int main(int argc, char **argv)
 {
         size_t bytes = 0;
 
-        if (argc != 6 && argc != 7) {
-                fprintf(stderr, "usage: %s URL EXCHANGE KEY QUEUE EVENTS [FIRST-NUMBER]\n", argv[0]);
+        if (argc < 6 || argc > 8) {
+                fprintf(stderr, "usage: %s URL EXCHANGE KEY QUEUE EVENTS [FIRST-NUMBER [PATTERN-FILE]]\n",
+                        argv[0]);
                 return 2;
         }
         const char *exchange = argv[2], *key = argv[3], *queue = argv[4];
-        long n = atol(argv[5]), first = argc == 7 ? atol(argv[6]) : 0;
+        long n = atol(argv[5]), first = argc >= 7 ? atol(argv[6]) : 0;
         amqp_connection_state_t conn = peer_connect(argv[1]);
 
+        if (argc == 8)
+                events_load_pattern(argv[7]);
         events_declare(conn, exchange, key, queue);
         for (long i = 0; i < n; i++)
                 bytes = events_publish(conn, exchange, key, first + i);

@@ -11,7 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { REQUEST_BYTES_MAX = 16 * 1024, CONNECTIONS_MAX = 256, EVENTS_MAX = 64, BACKLOG = 256 };
+enum { REQUEST_BYTES_MAX = 128 * 1024, CONNECTIONS_MAX = 256, EVENTS_MAX = 64, BACKLOG = 256 };
 
 /* The headers of nginx, so that a client has a realistic response to parse. */
 #define HEADERS \

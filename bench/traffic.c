@@ -2,10 +2,11 @@
  *
  * The publisher and the API at the two ends of a bridge, with a ledger of all events. traffic.py runs this program.
  *
- *     traffic URL EXCHANGE KEY notifications|payments BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS
+ *     traffic URL EXCHANGE KEY notifications|payments|PATTERN-FILE BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS WARM-UP-SECONDS
  *
  * 1. Publishes BACKLOG events, prints the API's port, and waits for a line of input.
- * 2. Publishes for SECONDS. With PER-SECOND 0, it keeps BACKLOG events ahead of the API.
+ * 2. Publishes for SECONDS. With PER-SECOND 0, it keeps BACKLOG events ahead of the API. After WARM-UP-SECONDS of that time, unless they are
+ *    0, prints a line as in step 3.
  * 3. Prints the number of accepted events, and the seconds since step 2 began. With SECONDS 0, this happens when the API has accepted the
  *    whole backlog.
  * 4. When the API has accepted every event, prints the delays, the ledger and the seconds until 90 %, 99.9 % and all of the backlog.
@@ -29,7 +30,7 @@ typedef struct traffic {
         const char *exchange, *key;
         events_publish_fn publish;
         long backlog, fail_percent, response_ms;
-        double seconds, per_second, begun_s;
+        double seconds, warm_up_s, per_second, begun_s;
         double *published_s, *delays_s; /* by event number; a delay of 0: not accepted yet */
         atomic_long published, accepted;
         atomic_long total;                  /* 0 until the publisher has reached its last event */
@@ -86,6 +87,10 @@ static void *run_publisher(void *arg)
         while (t->total == 0) {
                 double due_s = await_next_event(t);
 
+                if (t->warm_up_s > 0 && due_s >= t->begun_s + t->warm_up_s) {
+                        t->warm_up_s = 0;
+                        print_progress(t);
+                }
                 if (due_s >= t->begun_s + t->seconds || t->published + 1 == EVENTS_MAX) {
                         t->total = t->published + 1;
                         print_progress(t);
@@ -160,11 +165,14 @@ static bool read_arguments(traffic *t, char **argv)
         t->exchange = argv[2];
         t->key = argv[3];
         t->publish = strcmp(argv[4], "payments") == 0 ? events_publish_payment : events_publish;
+        if (t->publish == events_publish && strcmp(argv[4], "notifications") != 0)
+                events_load_pattern(argv[4]);
         t->backlog = strtol(argv[5], NULL, 10);
         t->seconds = strtod(argv[6], NULL);
         t->per_second = strtod(argv[7], NULL);
         t->fail_percent = strtol(argv[8], NULL, 10);
         t->response_ms = strtol(argv[9], NULL, 10);
+        t->warm_up_s = strtod(argv[10], NULL);
         t->total = t->seconds == 0 ? t->backlog : 0;
         return t->backlog >= 0 && t->backlog < EVENTS_MAX && (t->backlog > 0 || t->per_second > 0);
 }
@@ -175,9 +183,9 @@ int main(int argc, char **argv)
         pthread_t publisher;
         int listener;
 
-        if (argc != 10 || !read_arguments(&t, argv)) {
+        if (argc != 11 || !read_arguments(&t, argv)) {
                 fprintf(stderr,
-                        "usage: %s URL EXCHANGE KEY notifications|payments BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS\n",
+                        "usage: %s URL EXCHANGE KEY notifications|payments|PATTERN-FILE BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS WARM-UP-SECONDS\n",
                         argv[0]);
                 return 2;
         }

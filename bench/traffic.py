@@ -11,10 +11,13 @@ from typing import Any, NamedTuple, Optional
 from programs import BUILD, HEAR_S, NODE, Program, amqp_url
 from parts import process, program
 from parts.rabbitmq import Vhost
+from shapes import NOVA, ORDER, PATTERNS, WEBHOOK, write_pattern
 
-NOTIFICATIONS, PAYMENTS = 'notifications', 'payments'  # the kinds of events
+NOTIFICATIONS, PAYMENTS = 'notifications', 'payments'  # the kinds of small events; shapes.py has the other kinds
 EXCHANGE, QUEUE = 'nova', 'payments'  # the payments recipe names the queue
-SOURCES = {NOTIFICATIONS: {'notifications': {'exchange': EXCHANGE, 'topics': [QUEUE], 'priorities': ['info'], 'pool': QUEUE}}, PAYMENTS: {'queue': QUEUE}}
+POOL: dict[str, Any] = {'notifications': {'exchange': EXCHANGE, 'topics': [QUEUE], 'priorities': ['info'], 'pool': QUEUE}}
+PLAIN: dict[str, Any] = {'queue': QUEUE}
+SOURCES = {NOTIFICATIONS: POOL, NOVA: POOL, PAYMENTS: PLAIN, WEBHOOK: PLAIN, ORDER: PLAIN}
 QUORUM: dict[str, Any] = {'x-queue-type': 'quorum'}
 ORDERED_QUORUM = {**QUORUM, 'x-single-active-consumer': True, 'x-delivery-limit': 1_000_000_000}
 BY_ACCOUNT = {'order': 'key', 'order_key': '{json:/account}'}
@@ -39,10 +42,11 @@ class Traffic(Program):
     """The backlog is in the queue when the constructor returns. answer() starts the publisher and the API."""
 
     def __init__(self, vhost: Vhost, kind: str, backlog: int = 0, seconds: float = 0, per_second: float = 0, fail_percent: int = 0,
-                 queue: str = QUEUE, response_ms: int = 0) -> None:
-        super().__init__('traffic', [BUILD / 'bench/traffic', amqp_url(vhost), EXCHANGE, f'{queue}.info', kind, backlog, seconds, per_second, fail_percent,
-                                     response_ms])
-        self._patience_s = seconds + LAST_RETRY_S
+                 queue: str = QUEUE, response_ms: int = 0, warm_up_s: float = 0) -> None:
+        super().__init__('traffic', [BUILD / 'bench/traffic', amqp_url(vhost), EXCHANGE, f'{queue}.info', write_pattern(kind) if kind in PATTERNS else kind,
+                                     backlog, warm_up_s + seconds, per_second, fail_percent, response_ms, warm_up_s])
+        self._patience_s = warm_up_s + seconds + LAST_RETRY_S
+        self._warm_up_lines = 1 if warm_up_s else 0
         self.port = int(self.hear(0, 'its port', LAST_RETRY_S))
         self.url = f'http://127.0.0.1:{self.port}'
         until = time.monotonic() + HEAR_S
@@ -51,14 +55,23 @@ class Traffic(Program):
                 raise RuntimeError(f'{backlog} events were published, but the queue has only {count_ready(vhost, queue)}')
             time.sleep(0.05)
 
+    def _hear_progress(self, line: int, what: str) -> tuple[int, float]:
+        events, seconds = self.hear(line, what, self._patience_s).split()
+        return int(events), float(seconds)
+
+    def warm_up(self) -> tuple[int, float]:
+        """Wait for the end of the warm-up. Returns its accepted events and its seconds."""
+        return self._hear_progress(1, 'the end of the warm-up') if self._warm_up_lines else (0, 0)
+
     def progress(self) -> tuple[int, float]:
         """Wait for the end of the measurement. Returns its accepted events and its seconds."""
-        events, seconds = self.hear(1, 'the end of the measurement', self._patience_s).split()
-        return int(events), float(seconds)
+        events_before, seconds_before = self.warm_up()
+        events, seconds = self._hear_progress(1 + self._warm_up_lines, 'the end of the measurement')
+        return events - events_before, seconds - seconds_before
 
     def ledger(self, is_ordered: bool = False) -> Ledger:
         """Wait until the API has accepted every event."""
-        ledger = Ledger(*map(float, self.hear(2, 'the delivery of every event', self._patience_s).split()))
+        ledger = Ledger(*map(float, self.hear(2 + self._warm_up_lines, 'the delivery of every event', self._patience_s).split()))
         if is_ordered and ledger.overtaken:
             raise RuntimeError(f'{ledger.overtaken:.0f} of {ledger.events:.0f} events were overtaken within their account')
         return ledger
@@ -97,12 +110,19 @@ def route_config(vhost: Vhost, source: Any, url: str, **keys: Any) -> str:
     return json.dumps({'transport': vhost.url(), 'routes': [{'name': 'bench', 'from': source, 'to': {'url': f'{url}/events'}, **keys}]})
 
 
+def start_inbound_bridge(vhost: Vhost, clients: int, command: Optional[list[Any]] = None) -> tuple[Program, int]:
+    """Returns the bridge and its port."""
+    port = process.free_port()
+    route = {'name': 'bench', 'from': {'http': '/events'}, 'to': {'queue': QUEUE, 'declare': False}, 'concurrency': clients}
+    return start_bridge(json.dumps({'transport': vhost.url(), 'http': {'listen': f'127.0.0.1:{port}'}, 'routes': [route]}), command), port
+
+
 def start_forwarder(vhost: Vhost, traffic: Traffic, in_flight: int = IN_FLIGHT, prefetch: int = 2 * IN_FLIGHT) -> Program:
     return Program('the forwarder', [BUILD / 'bench/forwarder', amqp_url(vhost), QUEUE, traffic.port, in_flight, prefetch])
 
 
-def start_node(vhost: Vhost, traffic: Traffic, in_flight: int = IN_FLIGHT, is_ordered: bool = False) -> Program:
-    node = Program('Node.js', ['node', NODE / 'bridge.js', amqp_url(vhost), QUEUE, traffic.url, in_flight, 2 * in_flight, *['account'] * is_ordered])
+def start_node(vhost: Vhost, traffic: Traffic, in_flight: int = IN_FLIGHT, is_ordered: bool = False, options: Sequence[str] = ()) -> Program:
+    node = Program('Node.js', ['node', NODE / 'bridge.js', amqp_url(vhost), QUEUE, traffic.url, in_flight, 2 * in_flight, *['account'] * is_ordered, *options])
     node.hear(0, 'the start of its consumer')
     return node
 

@@ -3,10 +3,29 @@
 // usage: node bridge.js AMQP-URL QUEUE HTTP-URL CONCURRENCY PREFETCH [ORDER-KEY]; SIGTERM ends it. No more requests run at once than
 // there are connections; undici lets the others wait. ORDER-KEY names a member of the body: messages with the same value are
 // posted in order, and a failed request is retried immediately.
+// --parse also does the work of a bridge: it parses the JSON, opens oslo.messaging's envelope, and removes the token.
+// --pick MEMBER posts only that member of the body.
 'use strict';
 
 const amqp = require('amqplib');
 const { Pool } = require('undici');
+const { parseArgs } = require('node:util');
+
+const { values: options, positionals } = parseArgs({
+  options: { parse: { type: 'boolean' }, pick: { type: 'string' } },
+  allowPositionals: true,
+});
+
+function requestBody(content) {
+  if (!options.parse && !options.pick) return content;
+  const body = JSON.parse(content);
+  if (options.pick) return JSON.stringify({ [options.pick]: body[options.pick] });
+  if (!body['oslo.message']) return content;
+  const notification = JSON.parse(body['oslo.message']);
+  if (!notification._context_auth_token) return body['oslo.message'];
+  notification._context_auth_token = null;
+  return JSON.stringify(notification);
+}
 
 async function main(amqpUrl, queue, httpUrl, concurrency, prefetch, orderKey) {
   const { origin, pathname } = new URL(httpUrl);
@@ -18,7 +37,7 @@ async function main(amqpUrl, queue, httpUrl, concurrency, prefetch, orderKey) {
     const response = await pool.request({
       path: pathname,
       method: 'POST',
-      body: message.content,
+      body: requestBody(message.content),
       headers: { 'content-type': 'application/json' },
     });
     await response.body.dump();
@@ -54,5 +73,5 @@ async function main(amqpUrl, queue, httpUrl, concurrency, prefetch, orderKey) {
   console.log('consuming');
 }
 
-const [amqpUrl, queue, httpUrl, concurrency, prefetch, orderKey] = process.argv.slice(2);
+const [amqpUrl, queue, httpUrl, concurrency, prefetch, orderKey] = positionals;
 main(amqpUrl, queue, httpUrl, Number(concurrency), Number(prefetch), orderKey);
