@@ -234,6 +234,17 @@ size_t bridge_hide_secrets(const bridge_target_config *to, const char *credentia
         return e.n;
 }
 
+void bridge_hide_request(const cel_http_request *request, char *text)
+{
+        excerpt e = {.text = text, .n = strlen(text), .is_cut = true};
+        const char *path = skip_origin(request->url);
+
+        for (size_t i = 0; i < request->headers_n; i++)
+                hide_value(&e, request->headers[i].value);
+        hide_path(&e, path + (*path == '/'));
+        text[e.n] = '\0';
+}
+
 /* --- Anything that may be a secret -------------------------------------------------------------- */
 
 /* Replace the `n` bytes at `at` with ***, unless they are shorter than that. Returns the end of the

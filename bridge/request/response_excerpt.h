@@ -13,6 +13,9 @@ enum { BRIDGE_ANSWER_TEXT_BYTES = 4 * 200 + 1 };
 size_t bridge_hide_secrets(const bridge_target_config *to, const char *credentials, char *text, size_t n,
                            bool is_cut);
 
+/* Likewise for a request of no route: hide the URL's path and the value of every header, in a string that may end within a secret. */
+void bridge_hide_request(const cel_http_request *request, char *text);
+
 /* The start of a body as one line of at most 200 characters, without HTML tags; "" if the body is not
  * text. These become ***: values whose names suggest a secret, the URL's path and query, secret headers
  * from the configuration, and `credentials`, the header value that was sent (or NULL). */

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/tracing/collector.h"
 
+#include "base/json.h"
 #include "bridge/api/address.h"
+#include "bridge/request/response_excerpt.h"
 #include "bridge/text/json.h"
 #include "bridge/text/wall_time.h"
 #include "bridge/yaml/checks.h"
@@ -11,36 +13,59 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { TIMEOUT_S = 10 };
+#define CHECK_ENDPOINT "check that \"tracing.endpoint\" accepts OTLP/HTTP with JSON"
+
+enum { TIMEOUT_S = 10, MESSAGE_BYTES_MAX = 200 };
 
 /* Any other body of a 2xx response counts as a complete success. */
-static void read_partial_success(cel_http_response *response, bridge_export_result *result)
+static void read_partial_success(const cel_http_request *request, const char *body, size_t n,
+                                 bridge_export_result *result)
 {
         json_auto_t *json = NULL;
-        size_t n;
+        char message[MESSAGE_BYTES_MAX + 1];
 
-        cel_http_response_decode(response);
-        const char *body = cel_http_response_body(response, &n);
         if (bridge_json_read(body, n, &json) < 0)
                 return;
         const json_t *partial = json_object_get(json, "partialSuccess");
         const json_t *count = json_object_get(partial, "rejectedSpans");
-        const char *message = bridge_json_member(partial, "errorMessage");
         long long rejected = json_is_string(count) ? strtoll(json_string_value(count), NULL, 10)
                                                    : json_integer_value(count);
 
+        snprintf(message, sizeof(message), "%s", bridge_json_member(partial, "errorMessage"));
+        bridge_hide_request(request, message);
         result->rejected_n = rejected > 0 ? (uint64_t)rejected : 0;
         if (rejected > 0 || *message)
-                snprintf(result->problem, sizeof(result->problem), "the collector %s: %.200s",
+                snprintf(result->problem, sizeof(result->problem), "the collector %s: %s",
                          rejected > 0 ? "rejected spans" : "warns",
                          *message ? message : "see the collector's log");
+}
+
+/* A login page or a tracing system's user interface may return 200 for every path. The body decides, because some web frameworks label every
+ * response as HTML. */
+static void read_2xx(const cel_http_request *request, cel_http_response *response,
+                     bridge_export_result *result)
+{
+        size_t n;
+
+        cel_http_response_decode(response);
+        const char *body = cel_http_response_body(response, &n);
+        const char *first = cel__json_skip_space(body, body + n);
+
+        if (first == body + n || *first != '<') {
+                read_partial_success(request, body, n, result);
+                return;
+        }
+        result->rejected_n = UINT64_MAX;
+        snprintf(result->problem, sizeof(result->problem),
+                 "the collector %.*s returned a web page: " CHECK_ENDPOINT,
+                 (int)bridge_origin_bytes(request->url), request->url);
 }
 
 static void read_error_status(const char *url, const cel_http_response *response,
                               bridge_export_result *result)
 {
         int status = cel_http_response_status(response);
-        const char *advice = "check that \"tracing.endpoint\" accepts OTLP/HTTP with JSON";
+        const char *advice = CHECK_ENDPOINT;
 
         result->is_retryable = status == 429 || status == 502 || status == 503 || status == 504;
         if (result->is_retryable)
@@ -93,7 +118,7 @@ bridge_export_result bridge_collector_post(cel_ctx *ctx, bridge_collector *colle
                 snprintf(result.problem, sizeof(result.problem), "the request to the collector failed: %s",
                          cel_ctx_error_text(ctx, r));
         else if (cel_http_response_status(response) / 100 == 2)
-                read_partial_success(response, &result);
+                read_2xx(&request, response, &result);
         else
                 read_error_status(config->url, response, &result);
         return result;

@@ -122,11 +122,18 @@ static void drop_all_batches(cel_ctx *ctx, bridge_exporter *exporter, const char
 
 /* --- The task --------------------------------------------------------------------------------- */
 
+static bool is_same_endpoint(const bridge_tracing_config *a, const bridge_tracing_config *b)
+{
+        return a && b && strcmp(a->url, b->url) == 0;
+}
+
 static void delay_next_request(cel_ctx *ctx, bridge_exporter *exporter, bridge_retry_after retry_after)
 {
         cel_time now = cel_ctx_now(ctx);
         unsigned attempts = exporter->batches[0].attempts;
 
+        if (!is_same_endpoint(exporter->collector.config, exporter->config))
+                return; /* a reload has replaced the collector during the request */
         if (retry_after.given)
                 exporter->retry_after_ends = cel_time_add_ms(now, MIN(retry_after.ms, RETRY_AFTER_MS_MAX));
         else
@@ -217,7 +224,7 @@ int bridge_exporter_open(cel_ctx *ctx, bridge_exporter **ret_exporter)
 
 void bridge_exporter_configure(bridge_exporter *exporter, const bridge_tracing_config *config)
 {
-        if (!config || !exporter->config || strcmp(config->url, exporter->config->url) != 0)
+        if (!is_same_endpoint(config, exporter->config))
                 exporter->backoff_ends = exporter->retry_after_ends = (cel_time){0};
         bridge_tracing_config_hold(&exporter->config, config);
         cel_event_set(exporter->changed);

@@ -21,6 +21,7 @@ typedef struct world {
         fixture f;
         bridge_exporter *exporter;
         bridge_tracing_config config;
+        const bridge_tracing_config *reloaded; /* is applied during each request; may be NULL */
         char url[64];
         const char *response; /* NULL: the collector hangs */
         unsigned to_add, added;
@@ -48,6 +49,8 @@ static void serve_request(cel_ctx *ctx, world *w, cel_stream *stream)
         for (const char *at = request; (at = memmem(at, n - (size_t)(at - request), start, strlen(start)));
              at++)
                 w->is_out_of_order |= strtoul(at + strlen(start), NULL, 10) != w->spans++;
+        if (w->reloaded)
+                bridge_exporter_configure(w->exporter, w->reloaded);
         w->is_responding = w->response != NULL;
         if (w->is_responding) {
                 cel_stream_write_all(ctx, stream, w->response, strlen(w->response));
@@ -167,7 +170,9 @@ TEST(the_response_of_the_collector_decides_whether_spans_are_retried_or_dropped)
                 {RESPONSE("302 x", ""), 1, 3},
                 {RESPONSE("400 x", ""), 1, 3},
                 {RESPONSE("500 x\r\nRetry-After: 1", ""), 1, 3},
-                {RESPONSE("202 x", "<html>"), 1, 0},
+                {RESPONSE("200 x", "\n<!doctype html>"), 1, 3},
+                {RESPONSE("200 x\r\nContent-Type: text/html", "OK"), 1, 0},
+                {RESPONSE("202 x", ""), 1, 0},
                 {PARTIAL("\"2\""), 1, 2},
                 {PARTIAL("1"), 1, 1},
                 {PARTIAL("\"99999999999999999999999\""), 1, 3},
@@ -205,6 +210,21 @@ TEST(retry_after_holds_for_up_to_ten_minutes_also_across_a_reload_and_a_shutdown
         CHECK_REQUESTS_AFTER_MS(&w, 1, 3);
         fixture_spawn(&w.f, "close", close_exporter, &w);
         CHECK_REQUESTS_AFTER_MS(&w, 1999, 3);
+        world_fini(&w);
+}
+
+TEST(retry_after_of_the_previous_endpoint_does_not_delay_a_new_endpoint)
+{
+        char url[80];
+        world w;
+
+        world_init(&w, RESPONSE("503 x\r\nRetry-After: 600", ""));
+        bridge_tracing_config moved = w.config;
+        snprintf(url, sizeof(url), "%s/new", w.url);
+        moved.url = url;
+        w.reloaded = &moved;
+        add(&w, 1);
+        CHECK_REQUESTS_AFTER_MS(&w, 1000, 2);
         world_fini(&w);
 }
 

@@ -164,7 +164,8 @@ def test_refused_timed_out_and_canceled_requests_are_spans_with_an_error(bus, co
 
 def test_check_online_reports_a_failing_collector_as_a_risk(bus, api, collector, tmp_path):
     def check(endpoint):
-        (tmp_path / 'bridge.yaml').write_text(bridge_config(bus.url(), route(api.url), tracing={'endpoint': f'{endpoint}/hush'}))
+        tracing = {'endpoint': f'{endpoint}/hush', 'headers': {'Authorization': 'Bearer hush-token', 'X-Team': 'hush-team'}}
+        (tmp_path / 'bridge.yaml').write_text(bridge_config(bus.url(), route(api.url), tracing=tracing))
         done = run_program('bridge', 'check', '--online', str(tmp_path / 'bridge.yaml'))
         assert done.returncode == 0 and 'hush' not in done.stdout
         return next(line for line in done.stdout.splitlines() if 'tracing: ' in line)
@@ -174,3 +175,7 @@ def test_check_online_reports_a_failing_collector_as_a_risk(bus, api, collector,
     assert check(f'http://127.0.0.1:{process.free_port()}').startswith('risk')
     collector.behave(faults.answer_with(401))
     assert 'tracing.headers' in check(collector.url)
+    collector.behave(faults.answer_with(200, body=b'<html>Sign in</html>'))
+    assert 'returned a web page' in check(collector.url)
+    collector.behave(faults.answer_with(200, body=b'{"partialSuccess": {"errorMessage": "hush-token of hush-team expires at /hush/v1/traces"}}'))
+    assert 'warns: *** of *** expires at /***;' in check(collector.url)
