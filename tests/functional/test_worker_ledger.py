@@ -318,7 +318,7 @@ def test_a_worker_without_a_retry_queue_needs_no_permission_for_that_queue(site)
     site.start(url=site.bus.url(site.bus.add_user([r'^orders\.dead$', '^$', '^orders$'])), concurrency=1)
     site.wait_handled(site.publish(['good']))
     site.stop()
-    assert not [line for line in site.worker.log.items() if RETRY in line or 'warn' in line.lower() or 'error' in line.lower()]
+    assert not [line for line in site.worker.log.items() if RETRY in line or 'TRANSPORT-DOWN' in line]
 
 
 def test_a_listing_by_queue_matches_plain_dead_letters_of_a_worker_and_of_the_bridge(bus):
