@@ -49,6 +49,7 @@ TEST(a_token_is_hidden_wherever_a_release_of_oslo_messaging_puts_it)
                      "{\"oslo.version\": \"2.0\", \"oslo.message\": \"{\\\"_context_auth_token\\\": null, "
                      "\\\"n\\\": 1.50}\"}");
         check_hidden("{\"_contextoken\": 1}", "{\"_contextoken\": null}");
+        check_hidden("\"{\\\"_context_token\\\": 1}\"", "\"{\\\"_context_token\\\": null}\"");
         check_hidden("[{\"x\": {\"_context_password\": [1, {\"a\": \"]\"}]}}]",
                      "[{\"x\": {\"_context_password\": null}}]");
 }
