@@ -168,8 +168,8 @@ static int worker_new(cel_ctx *ctx, cel_transport *transport,
                       .concurrency = options->concurrency};
         cel__list_init(&w->held);
         int r = name_queues(ctx, w, options->pool ? options->pool : options->queues->name);
-        if (r >= 0 && (cel_future_new(&w->stopping) < 0 ||
-                       cel_semaphore_new(w->concurrency, w->concurrency, &w->handlers) < 0))
+        if (r >= 0 &&
+            (cel_future_new(&w->stopping) < 0 || cel_semaphore_new(0, w->concurrency, &w->handlers) < 0))
                 r = cel_fail(ctx, CEL_ENOMEM, "out of memory");
         if (r >= 0)
                 r = cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &w->upkeep);
@@ -181,7 +181,7 @@ static int worker_new(cel_ctx *ctx, cel_transport *transport,
         return 0;
 }
 
-/* Cancel the retries that have begun, and free the worker. Returns `error`, with its text. */
+/* Requeue the retries that have arrived, and free the worker. Returns `error`, with its text. */
 static int abandon_start(cel_ctx *ctx, worker *w, int error)
 {
         cel_auto_free char *why = strdup(cel_ctx_error_text(ctx, error));
@@ -228,6 +228,9 @@ static int worker_open(cel_ctx *ctx, cel_transport *transport,
         r = open_queues(ctx, w, options);
         if (r < 0)
                 return abandon_start(ctx, w, r);
+        /* The retry queue delivers during the start. A failed start would requeue an event whose handler is running. */
+        for (unsigned i = 0; i < w->concurrency; i++)
+                cel_semaphore_release(w->handlers);
         *ret_listener = w->source;
         return 0;
 }

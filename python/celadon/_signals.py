@@ -41,7 +41,8 @@ os.register_at_fork(before=_block_signals, after_in_parent=_restore_signals, aft
 async def stopped() -> None:
     """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. A second signal ends the process immediately.
 
-    This replaces the handlers of both signals, so do not call it under a web server such as uvicorn."""
+    This replaces the handlers of both signals, so do not call it under a web server such as uvicorn. A later loop.add_signal_handler() takes
+    its signal away from stopped(), but a later signal.signal() does not."""
     loop, told = asyncio.get_running_loop(), asyncio.Event()
 
     def wake_all() -> None:

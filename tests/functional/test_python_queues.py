@@ -34,7 +34,7 @@ async def test_bodies_and_properties_are_unchanged_after_a_retry(url):
             raise OSError('disk full')
 
     bodies = [b'', b'\0\xff\0', b'text', b'null', b' {"a":  1.0} ', b'{"oslo.version": "2.0", "oslo.message": "{}"}', bytes(range(256)) * 1000]
-    attempts, headers = {1: {}, 2: {}}, {'tenant': 'größe', 'nested': {'list': [1, True]}}
+    attempts, headers = {1: {}, 2: {}}, {'tenant': 'größe', 'binary': 'a\0b', 'nested': {'list': [1, True]}}
     async with aio.connect(url) as link, link.worker(handle, queue=QUEUE, concurrency=len(bodies)) as worker:
         for number, body in enumerate(bodies):
             await link.publish(QUEUE, body, message_id=str(number), headers=headers, content_type='text/plain', correlation_id='call-1')
@@ -83,6 +83,23 @@ async def test_a_missing_queue_fails_publish_and_a_start_without_declare(url, ca
 
 
 @in_a_loop
+async def test_a_failed_start_calls_no_handler_for_the_events_of_the_retry_queue(bus):
+    failed, started = [], []
+    with bus.channel() as channel:
+        for name in QUEUE, f'{QUEUE}.retry':
+            channel.queue_declare(name, durable=True, auto_delete=False)
+        bus.publish(b'17', exchange='', key=f'{QUEUE}.retry')
+        consumer = channel.basic_consume(QUEUE, exclusive=True)
+        async with aio.connect(bus.url()) as link:
+            with pytest.raises(aio.MessagingException, match='exclusive'):
+                await link.worker(failed.append, queue=QUEUE).__aenter__()
+            channel.basic_cancel(consumer)
+            async with link.worker(started.append, queue=QUEUE):
+                await until(lambda: failed or started)
+    assert (failed, [event.payload for event in started]) == ([], [17])
+
+
+@in_a_loop
 async def test_the_retry_queue_is_the_default_only_for_a_queue_with_concurrent_handlers(file_bus):
     async with aio.connect(file_bus.url()) as link:
         for options in [{'queue': 'plain'}, {'queue': 'serial', 'concurrency': 1}, {'queue': 'opted-out', 'retry_queue': False}, {'pool': 'pool'},
@@ -120,8 +137,9 @@ async def test_the_event_has_the_properties_and_the_decompressed_json_of_another
 @in_a_loop
 async def test_a_published_message_is_persistent_json_with_an_id_and_without_delivery_headers(bus):
     bus.bind_queue(QUEUE, 'shop', ['order.paid'], durable=True)
+    delivery = {'x-celadon-retry-attempt': 3, 'x-delivery-count': 14, 'x-celadon-reason': 'rejected', 'x-celadon-dead-at': '2026-01-01T00:00:00Z'}
     async with aio.connect(bus.url()) as link:
-        await link.publish('order.paid', {'order': 17}, exchange='shop', headers={'tenant': 'a', 'x-celadon-retry-attempt': 3, 'x-delivery-count': 14})
+        await link.publish('order.paid', {'order': 17}, exchange='shop', headers={'tenant': 'a', **delivery})
     message, = bus.take(QUEUE, 1)
     assert (message.body, message.headers) == (b'{"order": 17}', {'tenant': 'a'})
     assert (message.properties['delivery_mode'], message.properties['content_type']) == (2, 'application/json')
