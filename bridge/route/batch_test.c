@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/request/target.h"
 #include "bridge/route/batch.h"
+#include "bridge/route/retry.h"
 #include "fixture.h"
 #include "stub_api.h"
 #include "test.h"
@@ -868,6 +869,30 @@ TEST(a_split_that_times_out_continues_with_its_halves_or_with_smaller_batches_af
                         check_outcome(&w.events[j], 0, 409, BRIDGE_OK);
                 world_fini(&w);
         }
+}
+
+TEST(a_split_that_times_out_again_causes_no_backoff_and_does_not_count_toward_max_attempts)
+{
+        world w = {.other_status = 409, .holds = true};
+        event *unsent = &w.events[1];
+
+        join_with_409_as_ok(&w, 2);
+        w.config.has_attempts_max = true;
+        w.config.attempts_max = 1;
+        w.config.age_ms_max = w.config.backoff_ms_base = w.config.backoff_ms_cap = 60000;
+        unsent->d.attempts.history.n = unsent->d.attempts.history.free_in_a_row = 3;
+        for (unsigned request = 1; request <= 2; request++) {
+                turn_until_asked(&w, request);
+                fixture_advance_ms(&w.f, 600);
+                sem_post(&w.answers);
+        }
+        wait_for_all(&w);
+        bridge_decision decision = bridge_decide(&w.config, &unsent->d.attempts, &unsent->outcome,
+                                                 &(bridge_diagnosis){0}, 1200, 0);
+
+        CHECK_INT(decision.step, BRIDGE_STEP_AGAIN);
+        CHECK_INT(decision.wait_ms, 0);
+        world_fini(&w);
 }
 
 TEST(a_409_does_not_acknowledge_the_last_member_after_the_duplicate_has_left)
