@@ -198,6 +198,15 @@ def test_the_views_report_the_trouble_and_not_its_healthy_counterpart(open_shop,
             assert re.search(pattern, shop.top())
 
 
+def test_dead_letters_that_are_confirmed_after_a_later_success_cause_no_warning(open_shop):
+    shop = open_shop(route={'batch': {'count': 4, 'linger': '1m'}})
+    shop.api.respond = lambda request: max(event['status'] for event in json.loads(request.body))
+    for status in 422, 422, 422, 204:
+        shop.bus.publish(json.dumps({'status': status}), exchange='', key='orders')
+    poll(lambda: shop.admin.route('orders')['dead'] == 3, 'the dead letters')
+    assert ': ready, since' in shop.top()
+
+
 def test_refused_query_strings_count_as_unrouted_requests_but_the_requests_of_check_do_not(open_shop):
     def count_unrouted():
         return sum(n for (name, _), n in shop.admin.metrics().items() if name == 'celadon_bridge_http_refused_total')
