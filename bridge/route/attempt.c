@@ -59,6 +59,11 @@ static bool is_answer(const bridge_outcome *outcome)
                outcome->status <= 499 && !is_about_the_way(outcome->status);
 }
 
+static bool is_doubtful(const bridge_outcome *outcome)
+{
+        return outcome->verdict.class == BRIDGE_RETRY && outcome->verdict.attempts_max == BRIDGE_DOUBTFUL;
+}
+
 /* An attempt has been judged: keep the answer, and make of a 4xx what it is to a caller, who hears of other refusals at once, too. Takes what is
  * in *response. */
 static void judge_for_caller(bridge_caller *caller, cel_http_response **response, bridge_outcome *outcome)
@@ -68,7 +73,7 @@ static void judge_for_caller(bridge_caller *caller, cel_http_response **response
         caller->ok = outcome->verdict.class == BRIDGE_OK;
         if (caller->answer && is_answer(outcome))
                 outcome->verdict.class = BRIDGE_OK;
-        else if (outcome->verdict.class == BRIDGE_RETRY && outcome->verdict.attempts_max == BRIDGE_DOUBTFUL)
+        else if (is_doubtful(outcome))
                 outcome->verdict.class = BRIDGE_REJECT;
 }
 
@@ -80,6 +85,15 @@ static bool may_repeat(const bridge_route_config *route, const bridge_outcome *o
 
         return status == 0 || !rejects_ambiguous_calls(route) || is_about_the_way(status) || status == 503 ||
                status == 507 || status == 529;
+}
+
+/* Does the caller get this failure without a retry, even if time is left? Ask before judge_for_caller() changes the verdict. */
+static bool is_final_failure(const bridge_route_config *route, const bridge_outcome *outcome)
+{
+        if (outcome->verdict.class == BRIDGE_OK)
+                return false;
+        return outcome->verdict.class == BRIDGE_REJECT || is_answer(outcome) || is_doubtful(outcome) ||
+               !may_repeat(route, outcome);
 }
 
 /* --- One attempt ------------------------------------------------------------------------------- */
@@ -152,6 +166,7 @@ static int send_in_span(cel_ctx *ctx, bridge_delivery *d, cel_http_request *http
 
         span.end_ns = span.start_ns + (cel_ctx_now(ctx).ns - begun.ns);
         span.outcome = r < 0 ? NULL : ret_outcome;
+        span.is_answered = r >= 0 && d->attempts.caller && is_final_failure(d->route->config, ret_outcome);
         bridge_exporter_add(ctx, d->route->fleet->exporter, &span);
         return r;
 }

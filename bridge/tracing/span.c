@@ -121,7 +121,8 @@ static void put_attributes(bridge_text *to, const bridge_span *span)
         put_integer_attribute(to, "," INTEGER("celadon.attempt"), span->attempt);
         if (outcome)
                 put_string_attribute(to, "," STRING("celadon.verdict"),
-                                     bridge_class_names[outcome->verdict.class]);
+                                     span->is_answered ? bridge_proof_name(BRIDGE_PROOF_REPLY)
+                                                       : bridge_class_names[outcome->verdict.class]);
 }
 
 void bridge_span_put(bridge_text *to, const bridge_span *span)

@@ -21,6 +21,7 @@ typedef struct bridge_span {
         const char *event_id;
         unsigned attempt;              /* from 1 */
         const bridge_outcome *outcome; /* NULL: the attempt was canceled */
+        bool is_answered;              /* a caller gets this failure, so the verdict does not apply */
 } bridge_span;
 
 /* An export request is the head, spans with commas between them, and the tail. Check to->error afterwards. */

@@ -65,6 +65,22 @@ def test_each_attempt_of_a_sampled_event_has_a_span_that_its_request_names(bus, 
     assert not any(b'hush' in request.body for request in collector.requests.items())
 
 
+def test_a_failure_that_the_caller_gets_is_not_reported_as_a_retry(bus, api, collector, start_bridge):
+    statuses = {'failed': [500], 'missing': [404], 'limited': [429], 'invalid': [422], 'retried': [503, 200]}
+    api.respond = lambda request: statuses[request.key][int(request.headers['x-celadon-attempt']) - 1]
+    with bus.channel() as channel:
+        for queue in ('calls', 'replies'):
+            channel.queue_declare(queue, durable=True, auto_delete=False)
+    calls = {'name': 'calls', 'from': {'queue': 'calls', 'reply': True}, 'to': {'url': api.url, 'timeout': '5m'}, 'concurrency': 1}
+    bridge = start_bridge(bridge_config(bus.url(), calls, tracing={'endpoint': collector.url}), services=False).ready()
+    for key in statuses:
+        bus.publish('{}', exchange='', key='calls', properties={'message_id': key, 'reply_to': 'replies'}, traceparent=SAMPLED)
+
+    verdicts = {span.get('error.type'): span['celadon.verdict'] for span in wait_for_spans(collector, 6)}
+    assert verdicts == {'500': 'answered', '404': 'answered', '429': 'answered', '422': 'answered', '503': 'throttle', None: 'ok'}
+    assert 'retrying' not in bridge.wait_log('BRIDGE-ROUTE-FAILING').text
+
+
 def test_no_fault_of_the_collector_affects_events_or_readiness(bus, api, start_bridge):
     """Each fault has a bridge of its own, so that the waits overlap. The last collector is down."""
     partial_success = faults.answer_with(200, body=b'{"partialSuccess": {"rejectedSpans": "1"}}')
