@@ -21,20 +21,25 @@ enum { PREFIX_BYTES = sizeof(prefix) - 1, SUFFIX_BYTES = sizeof(suffix) - 1 };
 /* Undo the escapes of one byte; false when there is anything else that is not plain ASCII. */
 static bool unescape(const uint8_t *text, size_t n, char *to, size_t *ret_n)
 {
-        const uint8_t *end = text + n;
+        enum { STEP_BYTES_MAX = CEL__CHUNK_BYTES + 2 }; /* a chunk and an escape */
+        const uint8_t *end = text + n, *chunks_end = n > STEP_BYTES_MAX ? end - STEP_BYTES_MAX : text;
         const char *start = to;
 
         while (text < end) {
-                size_t plain = 0;
+                while (text <
+                       chunks_end) { /* plain bytes and escaped quotes, which are nearly all of a message */
+                        size_t plain = cel__plain_at(text, CEL__CHUNK_BYTES);
 
-                if (end - text >= CEL__CHUNK_BYTES) {
                         memcpy(to, text, CEL__CHUNK_BYTES);
-                        plain = cel__plain_at(text, CEL__CHUNK_BYTES);
                         text += plain;
                         to += plain;
+                        if (memcmp(text, "\\\"", 2) == 0) {
+                                *to++ = '"';
+                                text += 2;
+                        } else if (plain < CEL__CHUNK_BYTES) {
+                                break;
+                        }
                 }
-                if (plain == CEL__CHUNK_BYTES)
-                        continue;
                 uint8_t c = *text++;
                 if (c == '\\') {
                         if (text == end || (*text != '"' && *text != '\\'))
