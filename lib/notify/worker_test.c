@@ -653,3 +653,30 @@ TEST(a_plain_listener_leaves_rejected_messages_to_the_broker)
         CHECK_INT(s->scripted->declared_n + s->scripted->published_n, 0);
         site_free(s);
 }
+
+static int listen_with_dead_letters(cel_ctx *ctx, void *arg)
+{
+        site *s = arg;
+        const cel_notification_listener_options options = {
+                .pool = POOL, .on_notification = handle_as_scripted, .arg = s, .pool_dead_letters = true};
+        cel_notification_listener *listener;
+
+        CHECK_INT(cel_notification_listener_open(ctx, s->transport, &options, &listener), 0);
+        cel_await(ctx, cel_stop_future(ctx), NULL);
+        return cel_notification_listener_close(ctx, listener);
+}
+
+TEST(a_listener_with_pool_dead_letters_keeps_rejected_and_undecodable_messages)
+{
+        site *s = site_new();
+
+        s->reason = "no such server";
+        s->worker = fixture_spawn(&s->f, "listener", listen_with_dead_letters, s);
+        publish(s, 1);
+        s->message.body_bytes--;
+        act(s, publish_message);
+        stop(s);
+        CHECK_INT(s->attempts, 1);
+        check_queues(s, 0, 2);
+        site_free(s);
+}

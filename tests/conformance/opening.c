@@ -68,6 +68,19 @@ static int open_temporary_listener(cel_ctx *ctx, attempt *a)
         return open_listener_with(ctx, a, true);
 }
 
+static int open_worker(cel_ctx *ctx, attempt *a)
+{
+        const cel_queue queue = {.name = a->name, .expires_ms = PATIENCE_MS};
+        const cel_notification_listener_options options = {
+                .queues = &queue, .queues_n = 1, .concurrency = 2, .on_notification = on_notification};
+        const cel_worker_binding binding = {.retry_queue = true, .attempt_ms = PATIENCE_MS};
+        cel_notification_listener *listener;
+
+        return opened(a, cel_worker_listener_open(ctx, a->transport, &options, &binding, &listener))
+                       ? cel_notification_listener_close(ctx, listener)
+                       : 0;
+}
+
 static int open_consumer(cel_ctx *ctx, attempt *a)
 {
         const cel_queue queue = {.name = a->name, .expires_ms = PATIENCE_MS, .as_it_is = true};
@@ -146,6 +159,7 @@ static int open_memcached(cel_ctx *ctx, attempt *a)
 static const opener openers[] = {
         {"cel_notification_listener_open", open_listener, true},
         {"cel_notification_listener_open, temporary pool", open_temporary_listener, true},
+        {"cel_worker_listener_open", open_worker, true},
         {"cel_consumer_open", open_consumer, true},
         {"cel_rpc_server_open", open_server, true},
         {"cel_transport_declare_queue", declare, true},

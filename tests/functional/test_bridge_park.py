@@ -264,3 +264,13 @@ def test_an_event_that_came_back_often_is_safe_from_the_delivery_limit(bus, api,
     event, = bus.take('jobs', 1)
     assert event.body == b'1' and max(event.headers.get(name, 0) for name in COUNTS) == 1
     assert event.headers['x-celadon-parked-because'] == 'returned'
+
+
+@pytest.mark.long
+def test_an_undecodable_delayed_event_returns_to_its_route_and_becomes_a_dead_letter(bus, api, start_bridge):
+    bridge = start_bridge(parking(bus, api)).ready()
+    bus.publish(b'not compressed', exchange=QUICK, key='celadon', compression='application/x-gzip')
+
+    dead, = bus.take(DEAD, 1)
+    assert bridge.drain() == 0
+    assert (dead.body, bus.queue('celadon')[:2]) == (b'not compressed', (0, 0))

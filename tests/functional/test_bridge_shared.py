@@ -378,3 +378,16 @@ def test_an_unreadable_event_for_one_route_is_replayed_to_that_route_only(bus, a
     api.answered.wait_for(3)
     assert bridge.drain() == 0
     assert by_route(api) == {'first': keys(1), 'second': keys(1, 1)}
+
+
+@pytest.mark.long
+def test_an_undecodable_message_of_a_shared_source_is_kept_as_one_dead_letter(bus, api, start_bridge, share):
+    bridge = start_bridge(share('first', 'second')).ready()
+    bus.publish(b'not compressed', compression='application/x-gzip')
+    bus.publish(notification(1))
+
+    api.answered.wait_for(2)
+    bridge.wait_log('BRIDGE-DEAD-LETTER')
+    assert bridge.drain() == 0
+    assert [message.body for name in ('first', 'second') for message in bus.take(f'celadon.dead.{name}')] == [b'not compressed']
+    assert left(bus, 'celadon') == [0]
