@@ -267,3 +267,14 @@ def test_doctor_recognizes_a_delay_queue_outside_the_configuration(bus, api):
     poll(lambda: '"misrouted": 1 messages, and no consumer' in site.doctor().risk, 'the counts of the management API')
     report = site.doctor()
     assert '"correct"' not in report.problems and '"correct" delays' in report.fine
+
+
+@pytest.mark.long
+def test_doctor_reports_a_dead_letter_before_the_management_api_has_counted_it(bus, api):
+    site = Diagnosed(bus, api.url)
+    site.declare(QUORUM)
+    site.declare(QUORUM, 'celadon.dead.orders')
+    assert 'dead letters wait' not in site.doctor().problems
+
+    bus.publish('1', exchange='', key='celadon.dead.orders')
+    assert '1 dead letters wait' in site.doctor().risk
