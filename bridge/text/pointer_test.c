@@ -93,6 +93,20 @@ TEST(the_index_lists_only_the_containers_on_a_pointers_path_and_only_once)
         bridge_text_fini(&items);
 }
 
+TEST(a_position_beyond_an_array_finds_no_element_of_another_indexed_array)
+{
+        static const char text[] = "[[1], [2]]";
+        const bridge_pointer first = {(char *[]){(char *)"0", (char *)"0", NULL}, 2};
+        const bridge_pointer beyond = {(char *[]){(char *)"2", NULL}, 1};
+        bridge_text items = {0};
+        cel__json found;
+
+        CHECK_INT(bridge_pointer_find(&first, text, strlen(text), &items, &found), 0);
+        CHECK_INT(bridge_pointer_find(&beyond, text, strlen(text), &items, &found), 0);
+        CHECK(!found.begin);
+        bridge_text_fini(&items);
+}
+
 TEST(what_is_no_pointer_is_refused_with_a_reason)
 {
         static const char *const bad[][2] = {
