@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The contenders of bench/worker: `worker_contenders.py NAME URL CONCURRENCY LEDGER`.
+"""The contenders of bench/workers: `worker_contenders.py NAME URL CONCURRENCY LEDGER`.
 
 Each contender parses the event, and acknowledges the event after its handler. The handler sets the event's byte in the file LEDGER, which
 all processes of a contender map."""
