@@ -3,7 +3,8 @@
 
     yaml     the bridge accepts it without a warning about a line: as a configuration, in a route, or in a route's `to`;
              or the program's own config.yaml does
-    sh       runs as it is, from the top of the tree; of `make X` only that there is an X; `rabbitmqctl` has a broker of its own
+    sh       runs as it is, from the top of the tree; of `make X` only that there is an X; `rabbitmqctl` has a broker of its own;
+             of `docker compose up` only that compose.yaml exists, which tests/image tries
     console  `$ command`, and what it prints, where … stands for anything; bridge.yaml, event.json and the page's programs are at hand
     python   is a program that a console of the same page runs; the line above names it: <!-- file: api.py -->
     c        compiles
@@ -157,6 +158,7 @@ def check_sh(text, folder, _):
     (folder / 'build').symlink_to(BUILD)
     (folder / 'tmp').mkdir()
     text = re.sub(r'^make ', 'make --dry-run ', text, flags=re.MULTILINE).replace('/tmp/', f'{folder}/tmp/')
+    text = text.replace('docker compose up', 'test -f compose.yaml')
     status, said = run('bash', '-ec', text, folder=folder, **(rabbitmqctl() if 'rabbitmqctl' in text else {}))
     return status and f'it ended with status {status}:\n{said}'
 
