@@ -240,42 +240,40 @@ TEST(any_thread_may_stop_the_program_at_any_time)
 typedef struct child {
         cel_task_fn fn;
         void *arg;
-        int signals;     /* sent one after the other, each when the program asks for it */
         char text[4096]; /* what it printed to standard error */
         int status;
 } child;
 
-static int ask_fd; /* in the child: a byte to it asks the test for a signal */
+static int next_signal = SIGTERM; /* in the child */
+
+/* The child signals itself, because ThreadSanitizer defers a signal from outside, and may leave the signal with a task that then suspends. */
+static bool raise_stop_signal(void)
+{
+        int number = next_signal;
+
+        next_signal = SIGINT;
+        return raise(number) == 0;
+}
 
 static void run_child(child *c, int (*body)(const child *c))
 {
-        int err[2], ask[2];
-        char byte;
+        int err[2];
 
         CHECK_INT(pipe(err), 0);
-        CHECK_INT(pipe(ask), 0);
         pid_t pid = fork();
         if (pid == 0) {
                 dup2(err[1], STDERR_FILENO);
                 close(err[0]);
-                close(ask[0]);
                 signal(SIGABRT, SIG_DFL);
-                ask_fd = ask[1];
                 _exit(body(c));
         }
         close(err[1]);
-        close(ask[1]);
-        for (int i = 0; i < c->signals; i++) {
-                CHECK_INT(read(ask[0], &byte, 1), 1);
-                CHECK_INT(kill(pid, i == 0 ? SIGTERM : SIGINT), 0);
-        }
         size_t n = 0;
         for (ssize_t got;
              n < sizeof(c->text) - 1 && (got = read(err[0], c->text + n, sizeof(c->text) - 1 - n)) > 0;)
                 n += (size_t)got;
         c->text[n] = '\0';
         close(err[0]);
-        close(ask[0]);
         CHECK_INT(waitpid(pid, &c->status, 0), pid);
 }
 
@@ -321,14 +319,14 @@ static int await_stop(cel_ctx *ctx, void *arg)
         cel_future *stop = cel_stop_future(ctx);
 
         (void)arg;
-        if (write(ask_fd, "", 1) != 1)
+        if (!raise_stop_signal())
                 return CEL_ESYSTEM;
         return cel_await(ctx, stop, NULL);
 }
 
 TEST(sigterm_completes_the_stop_future)
 {
-        child c = {.fn = await_stop, .signals = 1};
+        child c = {.fn = await_stop};
 
         run_child(&c, main_of);
         CHECK_EXIT(&c, 0);
@@ -337,14 +335,14 @@ TEST(sigterm_completes_the_stop_future)
 static int sleep_and_ask(cel_ctx *ctx, void *arg)
 {
         (void)arg;
-        if (write(ask_fd, "", 1) != 1)
+        if (!raise_stop_signal())
                 return CEL_ESYSTEM;
         return cel_sleep_ms(ctx, 1000000);
 }
 
 TEST(sigterm_cancels_a_program_that_never_asked_for_the_stop_future)
 {
-        child c = {.fn = sleep_and_ask, .signals = 1};
+        child c = {.fn = sleep_and_ask};
 
         run_child(&c, main_of);
         CHECK_EXIT(&c, 1);
@@ -360,7 +358,7 @@ static int await_stop_then_sleep(cel_ctx *ctx, void *arg)
 
 TEST(a_second_signal_cancels_the_first_task)
 {
-        child c = {.fn = await_stop_then_sleep, .signals = 2};
+        child c = {.fn = await_stop_then_sleep};
 
         run_child(&c, main_of);
         CHECK_EXIT(&c, 7);
