@@ -42,6 +42,11 @@ typedef struct bridge_queue_use {
         bool spare;        /* it need not exist: a route's own queue, or a delay queue of version 0.2 */
 } bridge_queue_use;
 
+static inline bool bridge_is_dead_letter_queue(const bridge_queue_use *use)
+{
+        return use->held && use->park_ms == 0;
+}
+
 typedef struct bridge_uses {
         bridge_queue_use *all; /* owned, and each of n names */
         size_t n, size;

@@ -57,7 +57,7 @@ static int look_at(cel_ctx *ctx, const cel_message *message, void *arg)
 {
         search *s = arg;
         const bridge_queue_use *use = s->use;
-        bool is_dead = use->held && use->park_ms == 0;
+        bool is_dead = bridge_is_dead_letter_queue(use);
         bridge_letter letter;
 
         s->seen++;
@@ -130,7 +130,7 @@ static int look_at_queues(cel_ctx *ctx, search *s, const bridge_uses *uses)
                 if (!bridge_uses_is_first(uses, i))
                         continue;
                 r = bridge_look_at_queue(ctx, s->transport, use->name, &queue);
-                if (r >= 0 && s->is_rabbit && use->held && use->park_ms == 0 && queue.consumers > 0)
+                if (r >= 0 && s->is_rabbit && bridge_is_dead_letter_queue(use) && queue.consumers > 0)
                         r = bridge_count_again(ctx, s->transport, use->name, &queue);
                 /* A bridge that consumes the queue reports the events that it holds. */
                 bool is_drained = queue.messages == 0 && queue.consumers > 0 &&
