@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The library, as Python threads use it: each function that starts something returns at once, wait() waits for it."""
-from typing import NewType, Optional
+from collections.abc import Callable
+from typing import Any, NewType, Optional
 
 Transport = NewType('Transport', object)
 Server = NewType('Server', object)    # or a listener
@@ -81,6 +82,8 @@ def answer(arrival: Arrival, status: int, result: Optional[str], failure: Option
 
 def has_text_keys(value: object) -> bool: ...  # in all dicts of a value that can be written as JSON
 
+def call_without_gc(function: Callable[..., Any], arguments: tuple[object, ...]) -> Any: ...
+def thread_id() -> int: ...  # as threading.get_ident(), but never monkey-patched
 def pid() -> int: ...  # as os.getpid(), but quicker
 
 # The library's thread stands still while the process forks.

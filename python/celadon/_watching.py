@@ -89,20 +89,27 @@ class Watch:
         if not self._is_looked_at:
             self._is_looked_at = True
             self._thread = threading.get_native_id()
+            self._frames_key = _core.thread_id()
             self._greenlet = sys.modules['greenlet'].getcurrent() if 'greenlet' in sys.modules else None
             self.woken.put(self)  # type: ignore[union-attr]
         return events
 
     def _stack(self) -> list[FrameType]:
-        """The frames that the loop has called, the innermost first. A greenlet that waits is in no thread's frames."""
+        """The frames that the loop has called, the innermost first. A greenlet that waits is in no thread's frames.
+
+        Python 3.11 creates a frame object on first access. A garbage collection during that allocation can let the frame's thread return from
+        the frame, which corrupts memory. `f_locals` of another thread's frame is unsafe too, because reading it can run finalizers."""
         loop = self._loop()
-        for frame in *sys._current_frames().values(), getattr(self._greenlet, 'gr_frame', None):
-            stack: list[FrameType] = []
-            while frame:
-                if frame.f_code.co_name == '_run_once' and frame.f_locals.get('self') is loop:
-                    return stack
-                stack.append(frame)
-                frame = frame.f_back
+        if loop is None or not loop.is_running():
+            return []
+        stack: list[FrameType] = []
+        frame = (_core.call_without_gc(getattr, (self._greenlet, 'gr_frame', None))
+                 or _core.call_without_gc(sys._current_frames, ()).get(self._frames_key))
+        while frame:
+            if frame.f_code is getattr(loop._run_once, '__code__', None):
+                return stack
+            stack.append(frame)
+            frame = _core.call_without_gc(getattr, (frame, 'f_back'))
         return []
 
     def look(self, seconds: float) -> bool:

@@ -316,3 +316,41 @@ def test_each_loop_of_a_program_is_watched(caplog):
     for thread in threads:
         thread.join(PATIENCE_S)
     assert caplog.text.count('() blocks its event loop') == 2
+
+
+COLLECTING = '''
+import asyncio
+import faulthandler
+import gc
+import traceback
+import celadon
+
+def let_other_threads_run(phase, info):
+    """Releases the GIL in the watchdog's thread, as a finalizer that closes a file does."""
+    if any(frame.f_globals['__name__'] == 'celadon._watching' and frame.f_code.co_name == 'look' for frame, _ in traceback.walk_stack(sys._getframe())):
+        collections.append([[], []])  # so the next allocation starts a collection too
+        time.sleep(0.0001)
+
+def deep(depth):
+    return deep(depth - 1) if depth else time.sleep(0)
+
+async def block():
+    await celadon.awaitable(oslo_messaging.get_rpc_client(transport, oslo_messaging.Target(topic='nobody'))).cast({}, 'any')
+    await asyncio.sleep(0)
+    gc.freeze()
+    gc.callbacks.append(let_other_threads_run)
+    gc.set_threshold(1)
+    while len(collections) < 1000:
+        deep(len(collections) % 7 * 100)
+
+collections = []
+faulthandler.enable()
+sys.unraisablehook = lambda failure: os._exit(1)
+asyncio.run(block())
+os._exit(0)
+'''
+
+
+def test_the_watchdog_survives_garbage_collections_while_the_frames_of_the_loop_return():
+    done = run_service(COLLECTING)
+    assert done.returncode == 0, done.stderr
