@@ -42,7 +42,9 @@ typedef struct world {
         unsigned events_n;
         unsigned attempts_n, counted, blamed; /* attempts of the next event */
         char url[64];
-        const char *key_prefix; /* NULL: "id-" */
+        const char *key_prefix;   /* NULL: "id-" */
+        unsigned concurrency;     /* 0: 64 */
+        unsigned batch_count_max; /* of the events that join */
 } world;
 
 static void answer(stub_api *api, unsigned n, char text[STUB_ANSWER_BYTES_MAX])
@@ -75,7 +77,7 @@ static void world_init(world *w)
         w->config = (bridge_route_config){
                 .name = (char *)"a",
                 .to = {.url = w->url, .method = (char *)"POST", .timeout_ms = 1000},
-                .concurrency = 64,
+                .concurrency = w->concurrency ? w->concurrency : 64,
                 .batch = {.count = 3, .bytes = 1000, .linger_ms = 100, .per_item.is_on = true},
         };
         w->route.config = &w->config;
@@ -124,6 +126,7 @@ static event *join(world *w, const char *body)
         event *e = &w->events[w->events_n];
 
         *e = (event){.world = w,
+                     .d.batch_count_max = w->batch_count_max,
                      .d.attempts = {.history.n = w->attempts_n,
                                     .history.counted = w->counted,
                                     .history.blamed = w->blamed}};
@@ -907,5 +910,67 @@ TEST(a_409_does_not_acknowledge_the_last_member_after_the_duplicate_has_left)
         sem_post(&w.answers);
         wait_for_all(&w);
         check_outcome(&w.events[0], 0, 201, BRIDGE_OK);
+        world_fini(&w);
+}
+
+/* --- Batches that continue a split ------------------------------------------------------------ */
+
+/* A route with one permit, whose first event is in flight while the second event waits for the permit. */
+static void wait_for_the_only_permit(world *w)
+{
+        *w = (world){.holds = true, .concurrency = 5, .batch_count_max = 1};
+        world_init(w);
+        join(w, "1");
+        join(w, "2");
+        turn_until_asked(w, 1);
+}
+
+static void respond_to_all(world *w)
+{
+        for (unsigned i = 0; i < w->events_n; i++)
+                sem_post(&w->answers);
+        wait_for_all(w);
+}
+
+TEST(a_batch_that_has_waited_for_its_permit_is_sent_only_if_the_route_still_sends)
+{
+        enum { SENDS, STOPPED, PAUSED, RETRY_AFTER, CASES };
+
+        for (int state = 0; state < CASES; state++) {
+                world w;
+
+                wait_for_the_only_permit(&w);
+                if (state == STOPPED)
+                        cel_future_complete(w.route.stop, 0, NULL);
+                if (state == RETRY_AFTER)
+                        w.route.breaker.paused_until = CEL_TIME_NEVER;
+                w.route.paused = state == PAUSED;
+                respond_to_all(&w);
+                CHECK_RESULT(w.events[1].task, state == SENDS ? 0 : CEL_EAGAIN);
+                CHECK_INT(stub_api_requests_n(&w.api), state == SENDS ? 2 : 1);
+
+                event *probe = join(&w, "3"); /* finds the permit free again */
+                respond_to_all(&w);
+                check_outcome(probe, 0, 200, BRIDGE_OK);
+                world_fini(&w);
+        }
+}
+
+TEST(the_wait_for_a_permit_ends_after_the_timeout_without_an_attempt)
+{
+        world w;
+
+        wait_for_the_only_permit(&w);
+        event *last = join(&w, "3");
+        fixture_advance_ms(&w.f, 600);
+        sem_post(&w.answers);
+        turn_until_asked(&w, 2);
+        fixture_advance_ms(&w.f, 399);
+        CHECK_PENDING(last->task);
+        fixture_advance_ms(&w.f, 1);
+        CHECK_RESULT(last->task, CEL_EAGAIN);
+        CHECK_INT(last->d.attempts.history.first_ms, 0);
+        respond_to_all(&w);
+        CHECK_INT(stub_api_requests_n(&w.api), 2);
         world_fini(&w);
 }

@@ -23,11 +23,11 @@ def deliver_one_batch(bus, api, start_bridge, timeout, **settings):
     assert bridge.drain() == 0
     assert len(bridge.lines('BRIDGE-BATCH-HALVED')) == 1
     assert not any(queue.ready for queue in bus.queues().values())
+    return bridge
 
 
 @pytest.mark.long
-@pytest.mark.parametrize('duplicates, settings', [({1, 20}, {}), (ORDERS, {'max_attempts': 3}), (ORDERS, {'hold_max': '0s'})],
-                         ids=['two duplicates', 'only duplicates', 'parked'])
+@pytest.mark.parametrize('duplicates, settings', [({1, 20}, {}), (ORDERS, {'max_attempts': 3})], ids=['two duplicates', 'only duplicates'])
 def test_a_split_ends_although_the_timeout_allows_only_three_requests(bus, api, start_bridge, duplicates, settings):
     def respond_slowly(request):
         time.sleep(0.7)
@@ -37,4 +37,19 @@ def test_a_split_ends_although_the_timeout_allows_only_three_requests(bus, api, 
     database.stored = set(duplicates)
     api.respond = respond_slowly
     deliver_one_batch(bus, api, start_bridge, '2s', **settings)
+    assert database.stored == set(ORDERS)
+    assert api.in_flight_max <= 8  # four requests, and on a busy machine four more that have timed out
+
+
+@pytest.mark.long
+def test_the_events_of_a_long_split_are_parked_at_hold_max_and_return(bus, api, start_bridge):
+    def respond_slowly_at_first(request):
+        if len(api.requests.items()) <= 20:  # longer than the 10 s for which any event may wait
+            time.sleep(0.7)
+        return database(request)
+
+    database = BulkApi()
+    database.stored = set(ORDERS) - {7, 31}
+    api.respond = respond_slowly_at_first
+    assert deliver_one_batch(bus, api, start_bridge, '2s', concurrency=len(ORDERS), hold_max='0s').times_parked() > 0
     assert database.stored == set(ORDERS)
