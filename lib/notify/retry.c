@@ -192,6 +192,7 @@ void cel_worker_note_failure(const cel_notification *event, const char *error)
 
         if (held) {
                 held->has_failed = true;
+                held->failed_at = cel_clock_now(event->job->listener->intake.clock);
                 copy_keep_reason(&held->error, error);
         }
 }

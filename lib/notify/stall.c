@@ -4,16 +4,27 @@
 #include "notify/worker.h"
 
 #include <celadon/log.h>
+#include <limits.h>
 
 enum { STALL_MS = 60 * 1000 };
 
-/* A slow first attempt within its deadline is ordinary work. */
+static bool is_late(const worker *w, cel_time attempt_began, cel_time now)
+{
+        return now.ns > cel_time_add_ms(attempt_began, w->binding.attempt_ms).ns;
+}
+
+/* A slow attempt within its deadline is ordinary work, also as the retry after a short outage. A binding retries in place within one call of
+ * its handler, so only the time of the last failure limits the start of that retry. */
 static bool is_stuck(const worker *w, const held_event *event, cel_time now)
 {
-        bool hangs = event->is_running &&
-                     now.ns > cel_time_add_ms(event->attempt_began, w->binding.attempt_ms).ns;
+        const cel_time limit = cel_time_add_ms(event->since, STALL_MS);
 
-        return (event->has_failed || hangs) && now.ns >= cel_time_add_ms(event->since, STALL_MS).ns;
+        if (now.ns < limit.ns)
+                return false;
+        if (!event->has_failed)
+                return event->is_running && is_late(w, event->attempt_began, now);
+        return !event->is_running || w->is_stalled || event->failed_at.ns >= limit.ns ||
+               is_late(w, cel_time_add_ms(event->failed_at, retry_backoff_ms(UINT_MAX)), now);
 }
 
 static const char *remedy_for_stall(const worker *w, unsigned in_handlers)

@@ -36,7 +36,7 @@ typedef struct cel__worker {
 /* An event of a worker, for as long as the event has a task. */
 typedef struct held_event {
         cel__list node;
-        cel_time since, attempt_began;
+        cel_time since, attempt_began, failed_at;
         bool is_retry;     /* from NAME.retry */
         bool is_running;   /* in the handler */
         bool has_failed;   /* or was rejected */

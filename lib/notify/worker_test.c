@@ -526,7 +526,7 @@ TEST(a_stall_is_logged_once_after_failing_events_have_held_every_handler_for_a_m
         publish(s, 1);
         advance_seconds(s, 59);
         CHECK_INT(count_in_log(s, "WORKER-STALLED"), 0);
-        advance_seconds(s, 1);
+        advance_seconds(s, 3); /* the last event fails again after 61 s */
         CHECK_INT(count_in_log(s, "turn on retry_queue"), 1);
         advance_seconds(s, 100);
         s->result = CEL_HANDLED;
@@ -559,6 +559,27 @@ TEST(slow_attempts_are_a_stall_only_beyond_their_deadline)
         advance_seconds(s, 1);
         CHECK_INT(count_in_log(s, "WORKER-STALLED"), 1);
         advance_seconds(s, 9);
+        stop(s);
+        site_free(s);
+}
+
+TEST(a_slow_retry_after_one_failure_is_a_stall_only_beyond_its_deadline)
+{
+        site *s = site_new();
+
+        s->options.on_notification = ignore_the_deadline;
+        s->options.attempt_ms = 100000;
+        s->result = CEL_EIO;
+        start(s);
+        publish(s, 4);
+        s->result = CEL_HANDLED;
+        s->sleep_ms = 140000;
+        advance_seconds(s, 101);
+        CHECK_INT(s->attempts, 8);
+        CHECK_INT(count_in_log(s, "WORKER-STALLED"), 0);
+        advance_seconds(s, 30);
+        CHECK_INT(count_in_log(s, "WORKER-STALLED"), 1);
+        advance_seconds(s, 10);
         stop(s);
         site_free(s);
 }
