@@ -40,7 +40,7 @@ def call_checking_awaits(function: Callable[[], object]) -> object:
         _UNAWAITED.reset(token)
         if names:
             raise RuntimeError(f'the handler has not awaited {min(names)}(), so that call has done nothing. In a `def` handler, pass each '
-                               'coroutine to celadon.wait(), as in `celadon.wait(bus.publish(queue, payload))`')
+                               'coroutine to celadon.wait(), as in `celadon.wait(bus.publish(queue, payload))`, or discard it with its close()')
 
 
 class Threads:

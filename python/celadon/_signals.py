@@ -42,7 +42,7 @@ async def stopped() -> None:
     """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. A second signal ends the process immediately.
 
     This replaces the handlers of both signals, so do not call it under a web server such as uvicorn. A later loop.add_signal_handler() takes
-    its signal away from stopped(), but a later signal.signal() does not."""
+    its signal away from stopped(), but a later signal.signal() does not. Such a handler also gets the second signal."""
     loop, told = asyncio.get_running_loop(), asyncio.Event()
 
     def wake_all() -> None:
@@ -54,8 +54,12 @@ async def stopped() -> None:
         loop.call_soon_threadsafe(wake_all)
 
     def on_wakeup(number: int) -> None:
-        if signal.getsignal(number) is not on_signal:
-            on_signal()
+        handler = signal.getsignal(number)
+        if handler is on_signal or any(event.is_set() for event in waiting):  # the program's handler may have called on_signal()
+            return
+        loop.remove_signal_handler(number)  # now, or else the end of stopped() would remove the program's handler
+        signal.signal(number, handler)
+        on_signal()
 
     for number in SIGNALS:
         loop.add_signal_handler(number, on_wakeup, number)

@@ -8,6 +8,7 @@ import gc
 import json
 import logging
 import re
+import signal
 import sys
 import time
 import weakref
@@ -321,6 +322,34 @@ async def main():
     await stop
 asyncio.run(main())''')
     assert (done.returncode, done.stdout) == (0, 'flushed\nflushed\nFalse\nflushed\n' if is_replaced else 'False\n'), done.stderr
+
+
+@pytest.mark.parametrize(('action', 'status'), [('None', 0), ('previous(*arguments)', -signal.SIGTERM)], ids=['own handler', 'chained handler'])
+def test_a_second_sigterm_goes_to_the_programs_handler_unless_that_handler_has_called_ours(action, status):
+    done = run_program(f'''
+import asyncio, signal, celadon.aio
+async def main():
+    stop = asyncio.create_task(celadon.aio.stopped())
+    await asyncio.sleep(0)
+    previous = signal.signal(signal.SIGTERM, lambda *arguments: {action})
+    signal.raise_signal(signal.SIGTERM)
+    await stop
+    print('stopped', flush=True)
+    signal.raise_signal(signal.SIGTERM)
+asyncio.run(main())''')
+    assert (done.returncode, done.stdout) == (status, 'stopped\n'), done.stderr
+
+
+@in_a_loop
+async def test_a_generator_exit_does_not_hold_the_event_until_the_timeout(bus):
+    async def handle(event):
+        attempts.append(event.payload)
+        if len(attempts) == 1:
+            raise GeneratorExit
+
+    attempts = []
+    async with working(bus, handle, 1, timeout=2 * PATIENCE_S):
+        await until(lambda: attempts == [1, 1])
 
 
 # --- Arguments ---------------------------------------------------------------------------------
