@@ -16,19 +16,18 @@ typedef struct queue_key {
         char text[BRIDGE_FINDING_BYTES];
 } queue_key;
 
-/* The key has the broker's name, because the change may edit the broker's URL. */
-static queue_key make_key(const bridge_ordered_queue *queue)
+/* The key has the broker's name, because the change may edit the broker's URL. The name "*" stands for any broker. */
+static queue_key make_key(const char *broker, const bridge_ordered_queue *queue)
 {
         queue_key key;
 
-        snprintf(key.text, sizeof(key.text), "%s %s", queue->broker->name, queue->name);
+        snprintf(key.text, sizeof(key.text), "%s %s", broker, queue->name);
         return key;
 }
 
-static int remember_count(const bridge_ordered_queue *queue, void *arg)
+static int store_count(comparison *c, const char *broker, const bridge_ordered_queue *queue)
 {
-        comparison *c = arg;
-        void **count = bridge_names_at(&c->old_counts, make_key(queue).text);
+        void **count = bridge_names_at(&c->old_counts, make_key(broker, queue).text);
 
         if (count && !*count)
                 *count = malloc(sizeof(unsigned));
@@ -38,11 +37,21 @@ static int remember_count(const bridge_ordered_queue *queue, void *arg)
         return 0;
 }
 
+static int remember_count(const bridge_ordered_queue *queue, void *arg)
+{
+        int r = store_count(arg, queue->broker->name, queue);
+
+        return r < 0 ? r : store_count(arg, "*", queue);
+}
+
 static int compare_count(const bridge_ordered_queue *queue, void *arg)
 {
         comparison *c = arg;
-        const unsigned *old_count = bridge_names_get(&c->old_counts, make_key(queue).text);
+        const unsigned *old_count =
+                bridge_names_get(&c->old_counts, make_key(queue->broker->name, queue).text);
 
+        if (!old_count) /* the change may have renamed the broker */
+                old_count = bridge_names_get(&c->old_counts, make_key("*", queue).text);
         if (old_count && *old_count != queue->prefetch)
                 bridge_find(
                         c->findings, BRIDGE_WRONG,

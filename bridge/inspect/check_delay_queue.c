@@ -3,11 +3,13 @@
  * The delay queues that users declare, as in "Delay delivery" in the manual. Such a queue has no consumer on purpose.
  *
  * A work queue whose consumer is down can also have a TTL and a dead-letter exchange. So a queue counts as a delay queue only if its expired
- * messages reach a consumer. */
+ * messages reach a consumer, and it was declared with its TTL and without settings for consumers. */
 #include "bridge/inspect/look.h"
 
 #include "bridge/inspect/queue_settings.h"
 #include "bridge/inspect/traps.h"
+#include "bridge/route/queue_type.h"
+#include "bridge/route/source_checks.h"
 #include "bridge/text/json.h"
 #include "bridge/yaml/checks.h"
 
@@ -56,13 +58,22 @@ static bool dead_letters_reach_consumer(cel_ctx *ctx, const bridge_looking *l, c
         return false;
 }
 
+static bool is_declared_to_delay(const json_t *queue)
+{
+        const json_t *arguments = json_object_get(queue, "arguments");
+        json_int_t delivery_limit = json_integer_value(json_object_get(arguments, "x-delivery-limit"));
+
+        return json_integer_value(json_object_get(arguments, "x-message-ttl")) > 0 &&
+               !bridge_has_single_active_consumer(queue) &&
+               (delivery_limit <= 0 || delivery_limit >= BRIDGE_DELIVERY_LIMIT_HIGH);
+}
+
 bool bridge_is_delay_queue(cel_ctx *ctx, const bridge_looking *l, const char *name, const json_t *queue)
 {
         const bridge_queue_use use = bridge_uses_find(&l->uses, name);
 
         return !use.consumed && !use.held && !use.diverted &&
-               json_integer_value(json_object_get(queue, "consumers")) == 0 &&
-               json_integer_value(bridge_setting(queue, "x-message-ttl", 0)) > 0 &&
+               json_integer_value(json_object_get(queue, "consumers")) == 0 && is_declared_to_delay(queue) &&
                bridge_dead_letters_at_least_once(queue) && dead_letters_reach_consumer(ctx, l, queue);
 }
 
@@ -88,7 +99,8 @@ void bridge_judge_delay_queue(bridge_findings *findings, const char *name, const
                         "queue \"%s\": its delay of %s is shortened to %s%s: exclude the queue from that policy",
                         name, bridge_duration(declared_ms).text, bridge_duration(delay_ms).text, origin);
         } else if (!expires) {
-                bridge_find(findings, BRIDGE_FINE, "queue \"%s\" delays its messages for %s", name,
+                bridge_find(findings, BRIDGE_FINE,
+                            "queue \"%s\" delays its messages for %s, and has no consumer", name,
                             bridge_duration(delay_ms).text);
         }
 }

@@ -27,12 +27,13 @@ def compare(folder, old, new):
 @pytest.mark.parametrize('old, new, changes', [
     (config(STRICT), config(f'{STRICT}, prefetch: 16'), ['5000 to 16']),
     (config(f'{STRICT}, prefetch: 16'), config(STRICT, url='rabbit://other/', name='renamed'), ['16 to 5000']),
+    (config(STRICT), config(f'{STRICT}, prefetch: 16, transport: main').replace('transport:', 'transports:\n  main:', 1), ['5000 to 16']),
     (config(f'{ORDERED}, concurrency: 32'), config(f'{ORDERED}, concurrency: 4'), ['164 to 108']),
     (config(ORDERED), config(ORDERED, url='rabbit://h/?rabbit_qos_prefetch_count=50'), ['132 to 50']),
     (config(f'{ORDERED}, {SHARED_RATE}'), config(f'{ORDERED}, {SHARED_RATE}', SHARED_RATE), ['30 to 14']),
     (config('concurrency: 32'), config('concurrency: 4', ORDERED), []),
     (config(STRICT), config(f'{STRICT}, prefetch: 5000, concurrency: 4'), []),
-], ids=['lower', 'higher_and_renamed', 'concurrency', 'url', 'shared_rate', 'unordered_or_new', 'same_count'])
+], ids=['lower', 'higher_and_renamed', 'renamed_transport', 'concurrency', 'url', 'shared_rate', 'unordered_or_new', 'same_count'])
 def test_check_fails_only_if_the_prefetch_count_of_an_ordered_queue_changes(tmp_path, old, new, changes):
     done = compare(tmp_path, old, new)
     assert re.findall(r'^wrong .* from (\d+ to \d+)', done.stdout, re.MULTILINE) == changes, done

@@ -230,18 +230,21 @@ def test_check_online_reports_a_denied_default_exchange_after_the_queues_exist(o
 
 @pytest.mark.long
 @pytest.mark.brokers
-def test_a_resource_alarm_does_not_fail_the_check_of_the_default_exchange(bus, api, start_bridge):
+def test_a_check_during_a_resource_alarm_leaves_no_blocked_connection(bus, api, start_bridge):
+    """The broker keeps such a connection for about a minute, and counts it toward `max-connections`."""
     site = Diagnosed(bus, api.url)
     site.declare(QUORUM)
-    start_bridge(site.config, services=False).ready()
+    assert start_bridge(site.config, services=False).ready().drain() == 0
     with bus.broker.memory_alarm():
-        report = site.check_online()
-    assert report.wrong == '' and 'the broker blocks publishers' in report.risk
+        assert site.check_online().wrong == ''
+        rows = bus.broker.evaluate_json('[[V, S] || [{_, V}, {_, S}] <- rabbit_networking:connection_info_all([vhost, state])]')
+    assert [bus.name, 'blocked'] not in rows
 
 
 @pytest.mark.brokers
 def test_doctor_tells_a_delay_queue_from_a_queue_without_its_consumer_over_amqp(bus, api):
     queues = {'correct': DELAY, 'lossy': DELAY | {'x-overflow': 'drop-head'}, 'misrouted': DELAY | {'x-dead-letter-routing-key': 'order'},
+              'single': DELAY | SINGLE, 'limited': DELAY | {'x-delivery-limit': 5},
               'without-ttl': {name: value for name, value in DELAY.items() if name != 'x-message-ttl'}}
     site = Diagnosed(bus, api.url)
     inbound = [{'name': queue, 'from': {'http': f'/{queue}'}, 'to': {'queue': queue, 'declare': False}} for queue in queues]
@@ -251,7 +254,7 @@ def test_doctor_tells_a_delay_queue_from_a_queue_without_its_consumer_over_amqp(
 
     report = site.doctor(management=False)
     assert 'queue "correct" delays its messages for 10m' in report.fine
-    assert re.findall('^queue "(.*?)"', report.problems, re.MULTILINE) == ['lossy', 'misrouted', 'without-ttl']
+    assert re.findall('^queue "(.*?)"', report.problems, re.MULTILINE) == ['lossy', 'misrouted', 'single', 'limited', 'without-ttl']
 
 
 @pytest.mark.long
@@ -263,7 +266,11 @@ def test_doctor_recognizes_a_delay_queue_outside_the_configuration(bus, api):
     for queue, key in ('correct', 'due'), ('misrouted', 'other'):
         site.declare(DELAY | {'x-dead-letter-exchange': 'amq.direct', 'x-dead-letter-routing-key': key}, queue)
         bus.publish('1', exchange='', key=queue)
+    site.declare({name: value for name, value in DELAY.items() if name != 'x-message-ttl'}, 'work')
+    bus.set_policy('ttl', '^work$', {'message-ttl': 3600000})
+    bus.publish('1', exchange='', key='work')
 
+    poll(lambda: '"work": 1 messages, and no consumer' in site.doctor().risk, 'the risk of the work queue')
     poll(lambda: '"misrouted": 1 messages, and no consumer' in site.doctor().risk, 'the counts of the management API')
     report = site.doctor()
     assert '"correct"' not in report.problems and '"correct" delays' in report.fine
