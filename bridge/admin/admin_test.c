@@ -824,3 +824,19 @@ TEST(the_note_on_a_failing_route_has_its_own_last_error_except_for_other_hosts)
         CHECK(!has_note(&w, now, true, "is failing"));
         world_fini(&w);
 }
+
+TEST(the_note_on_a_failing_route_ends_if_the_retry_has_gone_to_another_bridge)
+{
+        const cel_time due = {.ns = 1};
+        world w;
+
+        world_init(&w);
+        w.routes[0].failures = 3;
+        w.routes[0].meter.retry_due = due;
+        CHECK(has_note(&w, cel_time_add_ms(due, 29999), true, "is failing"));
+        CHECK(!has_note(&w, cel_time_add_ms(due, 30000), true, "is failing"));
+        w.routes[0].meter.in_hand = 1;
+        CHECK(has_note(&w, cel_time_add_ms(due, 30000), true, "is failing"));
+        w.routes[0].meter.in_hand = 0;
+        world_fini(&w);
+}

@@ -11,12 +11,22 @@
 
 enum {
         CONSECUTIVE_FAILURES = 3,
-        FAILING_MS = 60 * 1000, /* with a long backoff, three failures would take hours */
+        FAILING_MS = 60 * 1000,    /* with a long backoff, three failures would take hours */
+        RETURN_MS_MAX = 30 * 1000, /* from the end of a delay to the event's redelivery */
 };
+
+/* Another bridge has received the retry of the last failed event, so only that bridge knows the outcome. */
+static bool was_retried_elsewhere(const bridge_meter *meter, cel_time now)
+{
+        return meter->retry_due.ns > 0 && meter->in_hand == 0 &&
+               now.ns >= cel_time_add_ms(meter->retry_due, RETURN_MS_MAX).ns;
+}
 
 /* A rejection ends the circuit breaker's run of failures, so one rejected event never counts as a lasting failure. */
 static bool attempts_keep_failing(const bridge_route *route, cel_time now)
 {
+        if (was_retried_elsewhere(&route->meter, now))
+                return false;
         return route->failures >= CONSECUTIVE_FAILURES ||
                (route->failures > 0 && route->breaker.failing_since.ns > 0 &&
                 bridge_ms_between(route->meter.failing_since, now) >= FAILING_MS);

@@ -67,7 +67,8 @@ typedef struct bridge_meter {
         bool responses_failing;    /* the last publish to the response queue failed */
         bool jq_failing;           /* the last start of celadon-jq failed */
 
-        cel_time failing_since;        /* when the first of the route's consecutive `failures` was sent */
+        cel_time failing_since; /* when the first of the route's consecutive `failures` was sent */
+        cel_time retry_due; /* of the events that were parked since the last failure, the latest; 0: none */
         uint64_t dead_at_last_success; /* the route's `dead` when an attempt last succeeded */
 
         /* When the log said that an attempt failed, if only in the name of another route. 0: never. */
