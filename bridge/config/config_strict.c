@@ -150,6 +150,17 @@ void bridge_add_strict_defaults(bridge_decoder *d, const bridge_yaml_node *node,
         bridge_text_fini(&settings);
 }
 
+/* Every other setting that rejects a response has the word "reject". */
+static void warn_of_implicit_rejection(bridge_decoder *d, const bridge_yaml_node *answer)
+{
+        if (bridge_yaml_get(answer, "ok") && !bridge_yaml_get(answer, "retry") &&
+            !bridge_yaml_get(answer, "reject"))
+                bridge_warn_node(
+                        d, answer,
+                        "\"answer\" permits gaps in a strict route, because a 2xx response that matches no condition dead-letters "
+                        "its event; add \"retry: body exists\"");
+}
+
 void bridge_check_strict(bridge_decoder *d, const bridge_flow_config *flow, const bridge_yaml_node *node)
 {
         const bridge_yaml_node *strict = bridge_yaml_get(node, "strict");
@@ -157,6 +168,7 @@ void bridge_check_strict(bridge_decoder *d, const bridge_flow_config *flow, cons
 
         if (!flow->strict)
                 return;
+        warn_of_implicit_rejection(d, bridge_yaml_get(node, "answer"));
         if (flow->order == BRIDGE_ORDER_NONE)
                 bridge_report_node(
                         d->report, strict,

@@ -85,6 +85,23 @@ def test_a_body_that_is_not_json_is_not_reported_as_a_missing_key(bus, api, star
     assert 'reason=unprocessable' in line and '{json:/account} needs a JSON body' in line
 
 
+def test_the_advised_catch_all_retries_an_error_in_a_2xx_response(bus, api, start_bridge):
+    bodies = ['{"ok": false}', '{}', '{"ok": true}']
+    api.respond = lambda request: (200, {'body': bodies.pop(0)})
+    config = strict(bus.url(), api.url, answer={'ok': 'json:/ok eq true', 'retry': 'body exists'}, **QUICK)
+    bridge = start_bridge(config, services=False).ready()
+    bus.publish('{"account": "a"}', exchange='', key='payments')
+    api.answered.wait_for(3)
+    assert bridge.drain() == 0
+    assert not bridge.lines('BRIDGE-DEAD-LETTER')
+
+
+def test_a_strict_route_does_not_advise_using_a_queue_without_a_single_active_consumer(bus, api, tmp_path):
+    bus.bind_queue('payments', durable=True)
+    (tmp_path / 'bridge.yaml').write_text(strict(bus.url(), api.url))
+    assert 'which "strict" sets: choose another queue' in run_program('bridge', 'check', '--online', tmp_path / 'bridge.yaml').stdout
+
+
 def test_check_explains_what_strict_requires(tmp_path):
     def check(**settings):
         (tmp_path / 'bridge.yaml').write_text(strict(**settings))
@@ -93,6 +110,7 @@ def test_check_explains_what_strict_requires(tmp_path):
 
     for settings, status, message in [({'delivery_limit': None}, 78, 'cannot see whether a policy'),
                                       ({'delivery_limit': 20}, 0, 'permits gaps'),
+                                      ({'answer': {'ok': 'json:/ok eq true'}}, 0, 'add "retry: body exists"'),
                                       ({'order': None, 'order_key': None, 'delivery_limit': None}, 78, '"strict" requires "order: key"'),
                                       ({'strict': 'maybe'}, 78, '"strict"'),
                                       ({'order_key': None}, 78, 'needs an "order_key"'),
@@ -101,7 +119,7 @@ def test_check_explains_what_strict_requires(tmp_path):
                                       ({'from': {'binding': 'q'}}, 78, 'must be a mapping')]:
         found, output = check(**settings)
         assert found == status and message in output, output
-    assert check() == (0, '')
+    assert check() == check(answer={'ok': 'json:/ok eq true', 'retry': 'body exists'}) == (0, '')
 
 
 @pytest.mark.sanitized
