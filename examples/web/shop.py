@@ -4,7 +4,7 @@
     TRANSPORT_URL=rabbit://guest:guest@127.0.0.1/ python3 -m uvicorn shop:app
     curl -X POST http://127.0.0.1:8000/orders/7/paid
 
-It also needs prometheus_client. Failed events wait in the queue payments.retry, and rejected events in payments.dead.
+It also needs prometheus_client. Failed events wait in the queue shop-payments.retry, and rejected events in shop-payments.dead.
 
 uvicorn handles SIGTERM, so the application must not call celadon.aio.stopped(). uvicorn exits only after the startup and all requests have ended,
 so neither may wait for the broker without a limit."""
@@ -20,7 +20,7 @@ from prometheus_client.registry import Collector
 
 import celadon.aio
 
-QUEUE = 'payments'
+QUEUE = 'shop-payments'
 SEND_S = 2
 
 

@@ -132,7 +132,7 @@ def test_the_example_books_a_payment_and_stops_on_sigterm(bus):
         assert shop.read_metrics() == {'shop_worker_running': 1, 'shop_worker_stalled': 0, 'shop_worker_handled_total': 1,
                                        'shop_worker_retried_total': 0, 'shop_worker_dead_lettered_total': 0}
         shop.stop()
-    poll(lambda: bus.queue('payments')[:3] == (0, 0, 0), 'an empty queue without a consumer')
+    poll(lambda: bus.queue('shop-payments')[:3] == (0, 0, 0), 'an empty queue without a consumer')
 
 
 @pytest.mark.long
@@ -208,7 +208,7 @@ async def test_a_stop_of_the_example_finishes_a_running_booking_and_requeues_the
         await asyncio.gather(*map(shop.report_payment, range(3)))
         await until(lambda: len(begun) == 3)
     assert ledger == [0]
-    await asyncio.to_thread(poll, lambda: bus.queue('payments')[:3] == (2, 0, 0), 'two requeued events')
+    await asyncio.to_thread(poll, lambda: bus.queue('shop-payments')[:3] == (2, 0, 0), 'two requeued events')
 
 
 @pytest.mark.long
@@ -223,10 +223,10 @@ async def test_the_example_books_its_dead_letters_after_a_move(bus, monkeypatch)
         ledger.append(order)
 
     def move(**where):
-        return 'bus', 'move', '--url', bus.url(**where), 'payments.dead', 'payments'
+        return 'bus', 'move', '--url', bus.url(**where), 'shop-payments.dead', 'shop-payments'
 
     async def wait_for_dead_letters(count):
-        await asyncio.to_thread(poll, lambda: bus.queue('payments.dead')[:3] == (count, 0, 0), f'{count} dead letters')
+        await asyncio.to_thread(poll, lambda: bus.queue('shop-payments.dead')[:3] == (count, 0, 0), f'{count} dead letters')
 
     ledger, failures, is_broken = [], [], True
     shop = load_shop(monkeypatch, bus.notifying_url(), book)
@@ -246,7 +246,7 @@ async def test_the_example_books_its_dead_letters_after_a_move(bus, monkeypatch)
             mover = process.spawn([program(), *move(port=proxy.port)])
             await until(lambda: min(ledger) < 45)
             process.end(mover)
-        await asyncio.to_thread(poll, lambda: bus.queue('payments.dead')[1:3] == (0, 0), 'the end of the move')
+        await asyncio.to_thread(poll, lambda: bus.queue('shop-payments.dead')[1:3] == (0, 0), 'the end of the move')
         assert (await asyncio.to_thread(run_program, *move())).returncode == 0
         await arriving
         await until(lambda: set(ledger) == set(range(145)))
