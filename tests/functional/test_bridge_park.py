@@ -267,10 +267,12 @@ def test_an_event_that_came_back_often_is_safe_from_the_delivery_limit(bus, api,
 
 
 @pytest.mark.long
-def test_an_undecodable_delayed_event_returns_to_its_route_and_becomes_a_dead_letter(bus, api, start_bridge):
-    bridge = start_bridge(parking(bus, api)).ready()
-    bus.publish(b'not compressed', exchange=QUICK, key='celadon', compression='application/x-gzip')
+@pytest.mark.parametrize(('body', 'headers'), [(b'not compressed', {'compression': 'application/x-gzip'}), (b'x' * (3 << 19), {})],
+                         ids=['undecodable', 'too_large_for_mem_max'])
+def test_an_unreadable_delayed_event_returns_to_its_route_and_becomes_a_dead_letter(bus, api, start_bridge, body, headers):
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url), park=LADDER, mem_max='8MiB')).ready()
+    bus.publish(body, exchange=QUICK, key='celadon', **headers)
 
     dead, = bus.take(DEAD, 1)
     assert bridge.drain() == 0
-    assert (dead.body, bus.queue('celadon')[:2]) == (b'not compressed', (0, 0))
+    assert (dead.body, bus.queue('celadon')[:2]) == (body, (0, 0))
