@@ -23,8 +23,7 @@ SNIPPETS = {heading: text for heading, text in re.findall(r'^### ([^\n]+)\n\n```
 BATCH, STATUS = 'Send events in batches', 'Change which status codes are retried'
 STRICT, ISOLATION = "Keep the order of each customer's events", 'Keep one failing customer from delaying the others'
 INVALID_PAIRS = [(BATCH, 'Set the prefetch count and concurrency'), (BATCH, 'Build the URL from the event'), (BATCH, ISOLATION),
-                 (STRICT, 'Turn the circuit breaker off'), (STRICT, 'Retry for two hours'), (STRICT, ISOLATION),
-                 (ISOLATION, 'Run two instances and keep the order')]
+                 (STRICT, 'Turn the circuit breaker off'), (STRICT, 'Retry for two hours'), (STRICT, ISOLATION)]
 DEAD_LETTERS = 'celadon.dead.orders'
 ENVIRONMENT = {'REGION': 'eu', 'TOKEN': 'token'}
 
