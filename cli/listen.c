@@ -31,6 +31,8 @@ static void print_json(const char *json, size_t n)
         bridge_put_compact(&text, json, n, CEL__JSON_LEVELS_MAX);
         if (text.error == 0)
                 puts(text.bytes);
+        else /* the notification is acknowledged next, so its text must appear */
+                printf("%.*s\n", (int)n, json);
         bridge_text_fini(&text);
 }
 
@@ -49,7 +51,7 @@ static int print(cel_ctx *ctx, const cel_notification *n, void *arg)
                        cli_style(stdout, CLI_PLAIN), n->priority, n->publisher_id);
         if (j->json || bridge_member_find(json, json_n, "payload", &json, &json_n))
                 print_json(json, json_n);
-        if (fflush(stdout) != 0) {
+        if (fflush(stdout) != 0 || ferror(stdout)) { /* a line-buffered stream has nothing left to flush */
                 cel_future_complete(j->enough, 0, NULL);
                 return CEL_REQUEUE;
         }

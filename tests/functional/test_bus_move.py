@@ -55,6 +55,18 @@ def test_a_destination_that_cannot_be_used_leaves_all_in_the_source(source, flag
     assert in_file(source, 'failed') == MESSAGES
 
 
+@pytest.mark.parametrize('wrapper', [[], ['stdbuf', '-oL']], ids=['buffered', 'line_buffered'])
+@pytest.mark.parametrize('command', [['bus', 'get', 'audit'], ['listen', '--exchange', 'shop', '--pool', 'audit', '--count', '1']], ids=['get', 'listen'])
+def test_a_message_that_cannot_be_printed_stays_in_its_queue(tmp_path, wrapper, command):
+    url = f'bus://{tmp_path}/bus.db'
+    body = json.dumps({'priority': 'INFO', 'event_type': 'order.paid', 'payload': 17})
+    assert publish_lines(url, 'audit', as_lines([MESSAGES[0] | {'body': body}])).returncode == 0
+    with open('/dev/full', 'w', encoding='ascii') as full:
+        done = subprocess.run([*wrapper, program(), *command, '--url', url], stdout=full, stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=False)
+    assert done.returncode != 0 and 'output' in done.stderr, done.stderr
+    assert [message['body'] for message in in_file(url, 'audit')] == [body]
+
+
 def test_a_move_into_the_same_queue_ends(source):
     assert run_program('bus', 'move', '--url', source, 'failed', 'failed').stdout == 'moved 30 of 30 messages\n'
     assert in_file(source, 'failed') == MESSAGES
