@@ -311,6 +311,16 @@ def test_dead_letters_stay_if_their_source_queue_rejects_the_replay(bus, tmp_pat
     assert dead and sorted(replayed + dead) == list(range(20))
 
 
+@pytest.mark.long
+@pytest.mark.parametrize('queue', ['classic', 20])
+def test_a_dead_letter_that_does_not_name_its_source_queue_stays_after_a_replay(bus, tmp_path, queue):
+    letters = [letter(number) for number in range(3)]
+    del letters[1].headers['x-celadon-origin-queue']
+    prepare(bus, queue, letters)
+    assert run(write_config(tmp_path, bus.url()), 'replay', status=1)[-1]['failed'] == 1
+    assert (sorted(numbers_in(bus, SOURCE)), numbers_in(bus, DEAD)) == ([0, 2], [1])
+
+
 # --- Records ---
 
 REMOVALS = [['dead-letters', 'purge', '--yes'], ['replay', '--rate', '1000/s']]

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Each allocation of a listener fails once. The listener must either handle a notification or requeue the notification. */
+#include "bus.h"
+#include "failing_malloc.h"
+#include "test.h"
+
+#include <celadon/notification.h>
+#include <stdio.h>
+
+enum { EVENTS = 2, BATCH_MS = 100 };
+
+typedef struct world {
+        bus bus;
+        cel_notification_listener_options options;
+        cel_notification_listener *listener;
+        bool is_handled[EVENTS];
+} world;
+
+static int on_notification(cel_ctx *ctx, const cel_notification *notification, void *arg)
+{
+        world *w = arg;
+
+        (void)ctx;
+        w->is_handled[*notification->message_id - '0'] = true;
+        return CEL_HANDLED;
+}
+
+static int on_batch(cel_ctx *ctx, const cel_notification *const *notifications, unsigned n, void *arg)
+{
+        for (unsigned i = 0; i < n; i++)
+                on_notification(ctx, notifications[i], arg);
+        return CEL_HANDLED;
+}
+
+static int open_listener(cel_ctx *ctx, void *arg)
+{
+        world *w = arg;
+
+        return cel_notification_listener_open(ctx, w->bus.transport, &w->options, &w->listener);
+}
+
+static int close_listener(cel_ctx *ctx, void *arg)
+{
+        const world *w = arg;
+
+        return cel_notification_listener_close(ctx, w->listener);
+}
+
+/* Returns whether the allocation with this number was reached. */
+static bool deliver_with_failure(cel_notification_endpoint endpoint, int64_t allocation)
+{
+        fixture f = fixture_new();
+        world w = {.options = {.endpoints = &endpoint, .endpoints_n = 1}};
+        char body[128];
+
+        endpoint.arg = &w;
+        if (endpoint.on_batch) {
+                w.options.batch_size = EVENTS;
+                w.options.batch_timeout_ms = BATCH_MS;
+        }
+        bus_init(&w.bus, &f);
+        CHECK_RESULT(fixture_spawn(&f, "opener", open_listener, &w), 0);
+
+        failing_malloc_begin(allocation);
+        for (int i = 0; i < EVENTS; i++) {
+                snprintf(body, sizeof(body),
+                         "{\"priority\": \"INFO\", \"event_type\": \"order.paid\", \"message_id\": \"%d\"}",
+                         i);
+                bus_deliver(&w.bus, 0, body, NULL);
+        }
+        bool has_failed = failing_malloc_end();
+
+        fixture_advance_ms(&f, BATCH_MS);
+        for (int i = 0; i < EVENTS; i++)
+                CHECK_INT(w.bus.settled[i], w.is_handled[i] ? 'a' : 'q');
+        CHECK(has_failed || (w.is_handled[0] && w.is_handled[1]));
+        CHECK_RESULT(fixture_spawn(&f, "closer", close_listener, &w), 0);
+        bus_fini(&w.bus);
+        fixture_free(&f);
+        return has_failed;
+}
+
+static void fail_each_allocation(cel_notification_endpoint endpoint)
+{
+        int64_t allocation = 1;
+
+        while (deliver_with_failure(endpoint, allocation))
+                allocation++;
+}
+
+TEST(a_failed_allocation_loses_no_notification)
+{
+        fail_each_allocation((cel_notification_endpoint){.on_notification = on_notification});
+}
+
+TEST(a_failed_allocation_loses_no_notification_of_a_batch)
+{
+        fail_each_allocation((cel_notification_endpoint){.on_batch = on_batch});
+}
+
+TEST(a_failed_allocation_in_a_filter_loses_no_notification)
+{
+        const cel_notification_filter orders = {.event_type = "order\\."};
+
+        fail_each_allocation(
+                (cel_notification_endpoint){.filter = &orders, .on_notification = on_notification});
+}
