@@ -38,11 +38,21 @@ def _detach_child() -> None:
 os.register_at_fork(before=_block_signals, after_in_parent=_restore_signals, after_in_child=_detach_child)
 
 
+def _keep_replacing_handlers(loop: asyncio.AbstractEventLoop) -> None:
+    """Take each signal with a handler of signal.signal() away from the loop, so that the end of stopped() does not remove that handler."""
+    for number in SIGNALS:
+        handler = signal.getsignal(number)
+        if getattr(handler, '__module__', None) not in (__name__, 'asyncio.unix_events'):
+            loop.remove_signal_handler(number)
+            signal.signal(number, handler)
+
+
 async def stopped() -> None:
     """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. A second signal ends the process immediately.
 
     This replaces the handlers of both signals, so do not call it under a web server such as uvicorn. A later loop.add_signal_handler() takes
-    its signal away from stopped(), but a later signal.signal() does not. Such a handler also gets the second signal."""
+    its signal away from stopped(), but a later signal.signal() does not. Such a handler also gets the second signal, unless it has called
+    the previous handler."""
     loop, told = asyncio.get_running_loop(), asyncio.Event()
 
     def wake_all() -> None:
@@ -54,11 +64,9 @@ async def stopped() -> None:
         loop.call_soon_threadsafe(wake_all)
 
     def on_wakeup(number: int) -> None:
-        handler = signal.getsignal(number)
-        if handler is on_signal or any(event.is_set() for event in waiting):  # the program's handler may have called on_signal()
+        if signal.getsignal(number) is on_signal or any(event.is_set() for event in waiting):  # the program's handler may have called on_signal()
             return
-        loop.remove_signal_handler(number)  # now, or else the end of stopped() would remove the program's handler
-        signal.signal(number, handler)
+        _keep_replacing_handlers(loop)
         on_signal()
 
     for number in SIGNALS:

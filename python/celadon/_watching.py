@@ -106,7 +106,7 @@ class Watch:
         frame = (_core.call_without_gc(getattr, (self._greenlet, 'gr_frame', None))
                  or _core.call_without_gc(sys._current_frames, ()).get(self._frames_key))
         while frame:
-            if frame.f_code is getattr(loop._run_once, '__code__', None):
+            if frame.f_code.co_name == '_run_once' and '_selector' in frame.f_code.co_names:  # neither a wrapper nor a namesake
                 return stack
             stack.append(frame)
             frame = _core.call_without_gc(getattr, (frame, 'f_back'))

@@ -332,10 +332,12 @@ async def main():
     stop = asyncio.create_task(celadon.aio.stopped())
     await asyncio.sleep(0)
     previous = signal.signal(signal.SIGTERM, lambda *arguments: {action})
+    signal.signal(signal.SIGINT, lambda *_: None)
     signal.raise_signal(signal.SIGTERM)
     await stop
     print('stopped', flush=True)
     signal.raise_signal(signal.SIGTERM)
+    signal.raise_signal(signal.SIGINT)
 asyncio.run(main())''')
     assert (done.returncode, done.stdout) == (status, 'stopped\n'), done.stderr
 
