@@ -27,6 +27,10 @@ static PyObject *module_has_text_keys(PyObject *module, PyObject *value)
         return PyBool_FromLong(has_text_keys(value));
 }
 
+/* The wheel also runs on Python 3.9, which lacks both functions. Its frames need no allocation, so the watchdog is safe without them. */
+#pragma weak PyGC_Disable
+#pragma weak PyGC_Enable
+
 /* Python's `gc.disable()` could undo another thread's setting. Here no other thread runs, if `function` is a built-in that keeps the GIL. */
 static PyObject *module_call_without_gc(PyObject *module, PyObject *args)
 {
@@ -34,7 +38,7 @@ static PyObject *module_call_without_gc(PyObject *module, PyObject *args)
 
         if (!PyArg_ParseTuple(args, "OO!", &function, &PyTuple_Type, &arguments))
                 return NULL;
-        bool was_enabled = PyGC_Disable();
+        bool was_enabled = PyGC_Disable && PyGC_Disable();
         PyObject *result = PyObject_CallObject(function, arguments);
         if (was_enabled)
                 PyGC_Enable();
