@@ -382,12 +382,16 @@ def test_a_reload_fails_only_for_an_invalid_file(deployment):
 
 @not_in_ci
 def test_a_wrong_order_key_is_noticed_and_its_dead_letters_are_recovered_in_order(deployment):
+    def count_dead_letters():
+        return int(re.search(r'^celadon.dead.payments\t(\d+)', deployment.run(COUNT_DEAD_LETTERS), re.MULTILINE)[1])
+
     with open_shop(deployment) as shop:
         payments = shop.payments
         with shop.traffic():
             deployment.run(KEEP_PREVIOUS, EXPLAIN)
             shop.roll_out(concurrency=64)
-            assert 'unprocessable' not in deployment.run(COUNT_DEAD_LETTERS, COMPARE_ROLLBACK)
+            assert count_dead_letters() == 0
+            deployment.run(COMPARE_ROLLBACK)
             shop.reload(ROLL_BACK)
             payments.wait_until_booked()
 
@@ -398,7 +402,7 @@ def test_a_wrong_order_key_is_noticed_and_its_dead_letters_are_recovered_in_orde
                 deployment.run(EXPLAIN)
             shop.reload(RELOAD)  # an operator who skips that step
             shop.surge('second', 200)
-            assert 'unprocessable' in deployment.run(COUNT_DEAD_LETTERS)
+            poll(lambda: count_dead_letters() > 0, 'the count of the dead letters')
         wait_for_empty_queue(deployment)
         shop.replayed = {found[1] for host in deployment.bridges for line in shop.log(host) if (found := re.search(r'DEAD-LETTER .* key=(\S+)', line))}
         assert len(shop.replayed) >= 400
