@@ -290,7 +290,7 @@ static int print_message(cel_ctx *ctx, const job *j, const cel_message *message)
         (void)ctx;
         if (!j->json)
                 print_body(message);
-        return r >= 0 && (fflush(stdout) != 0 || ferror(stdout)) ? CEL_EIO : r;
+        return r >= 0 && !cli_flush_stdout() ? CEL_EIO : r;
 }
 
 static int get(cel_ctx *ctx, job *j)

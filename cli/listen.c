@@ -51,7 +51,7 @@ static int print(cel_ctx *ctx, const cel_notification *n, void *arg)
                        cli_style(stdout, CLI_PLAIN), n->priority, n->publisher_id);
         if (j->json || bridge_member_find(json, json_n, "payload", &json, &json_n))
                 print_json(json, json_n);
-        if (fflush(stdout) != 0 || ferror(stdout)) { /* a line-buffered stream has nothing left to flush */
+        if (!cli_flush_stdout()) {
                 cel_future_complete(j->enough, 0, NULL);
                 return CEL_REQUEUE;
         }

@@ -200,7 +200,7 @@ int cli_status_of(int r)
 int cli_finish(int status)
 {
         struct pollfd output = {.fd = STDOUT_FILENO};
-        bool failed = fflush(stdout) != 0 || ferror(stdout);
+        bool failed = !cli_flush_stdout();
 
         if (fatal_signal)
                 end_by(fatal_signal);

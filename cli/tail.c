@@ -70,7 +70,7 @@ static int print(cel_ctx *ctx, const cel_notification *notification, void *arg)
         else
                 print_line(t->name, &message, json);
         json_decref(json);
-        if (fflush(stdout) != 0 || ferror(stdout) || (t->job->count > 0 && --t->job->count == 0))
+        if (!cli_flush_stdout() || (t->job->count > 0 && --t->job->count == 0))
                 cel_future_complete(t->job->enough, 0, NULL);
         return CEL_HANDLED;
 }

@@ -94,6 +94,11 @@ void cli_print_json(FILE *out, json_t *json)
         json_decref(json);
 }
 
+bool cli_flush_stdout(void)
+{
+        return fflush(stdout) == 0 && !ferror(stdout);
+}
+
 void cli_print_finding(bridge_gravity gravity, const char *line, bool json)
 {
         static const cli_look looks[] = {[BRIDGE_WRONG] = CLI_RED,
