@@ -1,4 +1,11 @@
 # Celadon for Python. build/python is a folder for sys.path; without Python's headers there is nothing in it.
+if for_pip
+        python_headers = declare_dependency(compile_args: '-I' + get_option('pip_headers'))
+        python_packages = 'unused' # pip installs the files
+        subdir('celadon')
+        subdir_done()
+endif
+
 # The system's Python is preferred, because other interpreters on the path do not see the system's oslo.messaging.
 python = import('python').find_installation(fs.exists('/usr/bin/python3') ? '/usr/bin/python3' : 'python3', required: get_option('python'))
 if not python.found()
