@@ -12,8 +12,8 @@ from parts import PATIENCE_S, Admin, RabbitMQ, bridge_config, poll, process, pro
 from parts.production import ROOT
 from parts.rabbitmq import OWNER, Realm, Vhost
 
-UPGRADES = [(version, 'this') for version in versions.since('0.3')]  # 0.2 has other delay queues
-DOWNGRADES = [('this', version) for version in versions.since('0.6')]
+UPGRADES = [(version, 'this') for version in versions.tested_since('0.3')]  # 0.2 has other delay queues
+DOWNGRADES = [('this', version) for version in versions.tested_since('0.6')]
 
 
 def move_messages(old, new):

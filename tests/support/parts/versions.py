@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Celadon's releases, as CHANGELOG.md lists them. An entry without a commit is not released yet."""
 
+import os
 import pathlib
 import re
 
@@ -11,7 +12,9 @@ COMMITS = dict(re.findall(r'^## ([\d.]+?)(?:\.0)?\n\nCommit `(\w+)`', _CHANGELOG
 LAST = next(iter(COMMITS))
 
 
-def since(oldest):
-    """The versions from the last release back to `oldest`."""
+def tested_since(oldest):
+    """The last release and `oldest`. CELADON_RELEASES=all adds the releases in between, each of which costs a build."""
+    if os.environ.get('CELADON_RELEASES') != 'all':
+        return [LAST, oldest]
     versions = list(COMMITS)
     return versions[:versions.index(oldest) + 1]
