@@ -10,12 +10,13 @@ import logging
 import re
 import signal
 import sys
+import threading
 import time
 import weakref
 
 import pytest
 
-from parts import PATIENCE_S, FileBus
+from parts import PATIENCE_S, FileBus, process
 from test_python_aio import aio, in_a_loop, run_program
 from test_python_casts import until
 
@@ -246,6 +247,95 @@ async def test_a_message_that_cannot_be_decoded_is_a_dead_letter(bus):
     letters = bus.take(DEAD)
     assert (handled, [letter.body for letter in letters], bus.queue(POOL).ready) == ([2], bodies[:3], 0)
     assert 'ZeroDivisionError' in letters[2].headers['x-celadon-error']
+
+
+# --- Tasks -------------------------------------------------------------------------------------
+
+def create_late_task(loop, coroutine, **options):
+    """A task factory like that of a tracer, which exports a span after the coroutine."""
+    async def trace():
+        try:
+            return await coroutine
+        finally:
+            for _ in range(5):
+                await asyncio.sleep(0)
+
+    return asyncio.Task(trace(), loop=loop, **options)
+
+
+needs_eager_tasks = pytest.mark.skipif(sys.version_info < (3, 12), reason='eager tasks need Python 3.12')
+create_eager_task = getattr(asyncio, 'eager_task_factory', None)
+
+
+@pytest.mark.parametrize('factory', [create_late_task, pytest.param(create_eager_task, marks=needs_eager_tasks)], ids=['late', 'eager'])
+@in_a_loop
+async def test_a_task_factory_changes_no_result(bus, endless_backoff, caplog, factory):
+    async def handle(event):
+        if event.payload == 'blocks':
+            time.sleep(0.02)
+        elif event.payload == 'hangs':
+            await asyncio.Event().wait()
+        elif event.payload != 'succeeds':
+            raise aio.Reject if event.payload == 'rejects' else OSError('disk full')
+
+    asyncio.get_running_loop().set_task_factory(factory)
+    for handler, timeout, payloads, cause in [(handle, PATIENCE_S, ['succeeds', 'fails', 'rejects'], 'disk full'),
+                                              (lambda event: handle(event), PATIENCE_S, ['succeeds', 'fails', 'rejects'], 'disk full'),
+                                              (handle, 0.01, ['blocks', 'hangs', 'rejects'], 'TimeoutError')]:
+        caplog.clear()
+        async with working(bus, handler, *payloads, timeout=timeout) as worker:
+            await until(lambda: worker.stats().handled + worker.stats().retried + worker.stats().dead_lettered == 3)
+        assert (take_payloads(bus, POOL), take_payloads(bus, DEAD)) == ([payloads[1]], ['rejects'])
+        assert cause in caplog.text
+
+
+@needs_eager_tasks
+@in_a_loop
+async def test_an_eager_task_can_close_its_own_worker_or_server():
+    class Endpoint:
+        async def stop(self, ctxt):
+            await server.close()
+
+    async def handle(event):
+        await worker.close()
+
+    asyncio.get_running_loop().set_task_factory(create_eager_task)
+    async with aio.connect('memory://eager') as link, link.worker(handle, queue=POOL) as worker, link.server('shop', 'one', [Endpoint()]) as server:
+        await link.publish(POOL, 1)
+        await link.client('shop').call({}, 'stop')
+        await until(lambda: not worker.stats().running)
+    assert (worker.stats().handled, worker.stats().retried) == (1, 0)
+
+
+@pytest.mark.parametrize('way', ['backoff', 'late thread'])
+@in_a_loop
+async def test_a_running_worker_keeps_no_task_of_a_finished_event(bus, short_backoff, caplog, way):
+    def create_task(loop, coroutine, **options):
+        tasks.add(task := asyncio.Task(coroutine, loop=loop, **options))
+        return task
+
+    def handle(event):
+        released.wait(PATIENCE_S)
+        return False if way == 'backoff' and event.attempt == 1 else None
+
+    tasks, released = weakref.WeakSet(), threading.Event()
+    async with working(bus, handle, timeout=PATIENCE_S if way == 'backoff' else 0.01) as worker:
+        asyncio.get_running_loop().set_task_factory(create_task)
+        bus.publish(b'{"payload": 7}', exchange='', key=POOL)
+        await until(lambda: tasks and (way == 'backoff' or 'WORKER-OVERRUN' in caplog.text))
+        released.set()
+        await until(lambda: worker.stats().handled and not worker._tasks)
+        gc.collect()
+        assert not list(tasks)
+
+
+@in_a_loop
+async def test_a_cancelled_start_logs_no_traceback(caplog):
+    async with aio.connect(f'rabbit://127.0.0.1:{process.free_port()}/') as link:
+        for receiver in link.worker(print, queue=POOL), link.server('shop', 'one', [Handlers()]), link.notifications(pool=POOL):
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(receiver.__aenter__(), 0.01)
+    assert 'Traceback' not in caplog.text and not [record for record in caplog.records if record.name == 'asyncio']
 
 
 # --- Stops -------------------------------------------------------------------------------------
