@@ -307,24 +307,24 @@ async def test_an_eager_task_can_close_its_own_worker_or_server():
     assert (worker.stats().handled, worker.stats().retried) == (1, 0)
 
 
-@pytest.mark.parametrize('way', ['backoff', 'late thread'])
 @in_a_loop
-async def test_a_running_worker_keeps_no_task_of_a_finished_event(bus, short_backoff, caplog, way):
+async def test_a_running_worker_keeps_no_task_of_an_event_that_was_late_and_retried(bus, short_backoff, caplog):
     def create_task(loop, coroutine, **options):
         tasks.add(task := asyncio.Task(coroutine, loop=loop, **options))
         return task
 
     def handle(event):
         released.wait(PATIENCE_S)
-        return False if way == 'backoff' and event.attempt == 1 else None
+        return False if event.attempt == 1 else None
 
     tasks, released = weakref.WeakSet(), threading.Event()
-    async with working(bus, handle, timeout=PATIENCE_S if way == 'backoff' else 0.01) as worker:
+    async with working(bus, handle, timeout=0.01) as worker:
         asyncio.get_running_loop().set_task_factory(create_task)
         bus.publish(b'{"payload": 7}', exchange='', key=POOL)
-        await until(lambda: tasks and (way == 'backoff' or 'WORKER-OVERRUN' in caplog.text))
+        await until(lambda: tasks and 'WORKER-OVERRUN' in caplog.text)
         released.set()
         await until(lambda: worker.stats().handled and not worker._tasks)
+        await asyncio.sleep(0.01)  # asyncio keeps the attempt's cancelled timer until that timer is due
         gc.collect()
         assert not list(tasks)
 
