@@ -425,15 +425,12 @@ int cel__amqp_bind_batch(cel_ctx *ctx, cel__amqp_channel *channel, const cel__am
         return chore_await_outcome(ctx, c, &none);
 }
 
-#define UNBOUND "celadon.unbound"
-
 /* Check the permissions by removing a binding that does not exist: that needs the same permissions as a
  * bind, and changes nothing. The broker checks topic permissions last, so a denial of this unused key
  * means that the other checks passed. */
 int cel__amqp_may_bind(cel_ctx *ctx, cel__amqp_channel *channel, const char *queue, const char *exchange)
 {
-        const cel_queue unbound = {
-                .name = queue, .exchange = exchange, .binding_key = UNBOUND, .passive = true};
+        const cel_queue unbound = {.name = queue, .exchange = exchange, .passive = true};
         cel_queue_state none;
         int r = chore_await(ctx, channel, CHORE_BIND, &unbound, &none);
 

@@ -390,6 +390,40 @@ CASE(who_looks_for_what_is_not_there_is_told)
         EXPECT_CODE(cel_transport_inspect_exchange(s->ctx, s->bus, name), CEL_ENOTFOUND);
 }
 
+CASE(passive_calls_neither_delete_nor_add_a_binding)
+{
+        static const char *const keys[] = {"bound", "unbound"};
+        const char *exchange = suite_name("exchange");
+        const char *name = declare_queue(s, (cel_queue){.exchange = exchange, .binding_key = "bound"});
+
+        for (unsigned i = 0; i < 4; i++) {
+                const cel_queue queue = {.name = name,
+                                         .exchange = exchange,
+                                         .binding_key = keys[i % 2],
+                                         .passive = true,
+                                         .exchange_passive = i < 2,
+                                         .as_it_is = true};
+                cel_consumer *consumer;
+
+                EXPECT_CODE(cel_transport_declare_queue(s->ctx, s->bus, &queue), 0);
+                cel_transport_forget_queue(s->bus, &queue);
+                EXPECT_CODE(cel_consumer_open(s->ctx, s->bus, &(cel_consumer_options){.queue = &queue},
+                                              &consumer),
+                            0);
+                stop(s, consumer);
+        }
+        EXPECT_CODE(cel_transport_inspect_exchange(s->ctx, s->bus, exchange), 0);
+        EXPECT_CODE(cel_transport_may_bind(s->ctx, s->bus, name, exchange), 0);
+        for (unsigned i = 0; i < 2; i++) {
+                const cel_message message = {
+                        .exchange = exchange, .routing_key = keys[i], .body = "one", .body_bytes = 3};
+
+                EXPECT_CODE(cel_publish(s->ctx, s->bus, &message, CEL_PUBLISH_MANDATORY),
+                            i == 0 ? 0 : CEL_EUNROUTABLE);
+        }
+        EXPECT_TEXTS(name, "one");
+}
+
 CASE(only_rabbitmq_has_a_refusal_for_a_missing_queue)
 {
         const cel_queue queue = {.name = suite_name("missing"), .passive = true};
