@@ -110,7 +110,7 @@ static void begin_anew(cel__amqp_channel *channel, chore *c, const chore *consum
 {
         cel_warn(
                 NULL, "TRANSPORT-QUEUE-LOST",
-                "%s: the broker has lost queue \"%s\" or its consumer without notice; declaring the queue again",
+                "%s: the broker has lost queue \"%s\" or its consumer without notice; trying to consume again",
                 channel->amqp->name, c->queue);
         channel_consumer_ended(channel, amqp_cstring_bytes(consumer->tag));
         channel->ended = true;

@@ -162,6 +162,9 @@ struct cel__driver {
         /* Are all its queues consumed, on a connection that is up? On the loop. NULL: always. */
         bool (*consumes)(void *subscription);
 
+        /* Does the broker's consumer timeout apply, despite long_consumer_timeout? On the loop. NULL: there is no such timeout. */
+        bool (*has_consumer_timeout)(void *subscription);
+
         /* Look soon whether the bus still has the queues, and knows of their consumer: there has been no delivery for long. On the loop. Never
          * waits. NULL: it has, and does. */
         void (*doubt)(void *subscription);

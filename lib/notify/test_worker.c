@@ -29,7 +29,8 @@ static void keep_log_line(cel_log_level level, const char *line, void *arg)
         size_t used = strlen(s->log);
 
         (void)level;
-        snprintf(s->log + used, sizeof(s->log) - used, "%s\n", line);
+        if (!s->log_filter || strstr(line, s->log_filter))
+                snprintf(s->log + used, sizeof(s->log) - used, "%s\n", line);
 }
 
 unsigned count_in_log(const site *s, const char *text)
@@ -47,6 +48,7 @@ int handle_as_scripted(cel_ctx *ctx, const cel_notification *event, void *arg)
 
         s->attempts++;
         s->last_attempt = event->attempt;
+        s->last_priority = event->raw->has_priority ? event->raw->priority : -1;
         snprintf(s->last_routing_key, sizeof(s->last_routing_key), "%s",
                  event->routing_key ? event->routing_key : "");
         if (s->sleep_ms > 0)
@@ -194,6 +196,27 @@ void publish(site *s, unsigned n)
 {
         while (n-- > 0)
                 act(s, publish_message);
+}
+
+site *with_plain_queue(site *s)
+{
+        s->options.pool = NULL;
+        s->options.queue = s->message.routing_key = POOL;
+        s->message.exchange = "";
+        return s;
+}
+
+bool has_queue(site *s, const char *name)
+{
+        s->queue = (cel_queue){.name = name};
+        return cel_task_future(fixture_spawn(&s->f, "actor", inspect_queue, s))->status == 0;
+}
+
+void fail_first_attempts(site *s, unsigned n)
+{
+        s->result = CEL_EIO;
+        start(s);
+        publish(s, n);
 }
 
 unsigned count_ready(site *s, const char *queue)

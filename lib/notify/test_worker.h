@@ -30,6 +30,7 @@ typedef struct site {
         int result;
         const char *reason;
         unsigned attempts, last_attempt;
+        int last_priority; /* -1: none */
         char last_routing_key[256];
 
         /* The arguments and results of the test's tasks. */
@@ -39,6 +40,7 @@ typedef struct site {
         cel_consumer *consumer;
         cel_delivery *taken;
 
+        const char *log_filter; /* only lines with this text are kept; NULL: all lines */
         char log[LOG_BYTES];
 } site;
 
@@ -55,6 +57,7 @@ void act(site *s, cel_task_fn fn);
 
 site *site_new(void);
 site *site_new_scripted(void);
+site *with_plain_queue(site *s);
 void start(site *s);
 void ask_to_stop(site *s);
 void stop(site *s);
@@ -65,6 +68,10 @@ void cancel_worker(site *s);
 void site_free(site *s);
 void publish(site *s, unsigned n);
 unsigned count_ready(site *s, const char *queue);
+bool has_queue(site *s, const char *name);
+
+/* Start the worker with a failing handler, and publish `n` events. */
+void fail_first_attempts(site *s, unsigned n);
 
 /* The ledger of a worker that has ended. */
 void check_queues(site *s, unsigned in_pool, unsigned dead);

@@ -166,7 +166,7 @@ TEST(an_event_is_never_dead_lettered_for_its_number_of_deliveries)
                 s->scripted->redelivers = true;
                 advance_seconds(s, 2);
         }
-        CHECK_INT(count_in_log(s, "retried in 1 s"), 1); /* one handler has kept the event */
+        CHECK_INT(count_in_log(s, "attempt 1 of event"), 1); /* one handler has kept the event */
         stop(s);
         CHECK_INT(s->scripted->published_n, 0);
         CHECK_INT(strspn(s->scripted->settled, "/"), 40);
@@ -636,6 +636,11 @@ TEST(invalid_options_are_errors)
                 {.on_notification = handle_as_scripted, .pool = POOL, .attempt_ms = -1},
                 {.on_notification = handle_as_scripted, .pool = POOL, .attempt_ms = INT64_MAX},
                 {.on_notification = handle_as_scripted, .pool = POOL, .concurrency = 65536},
+                {.on_notification = handle_as_scripted,
+                 .pool = POOL,
+                 .keys = (const char *const[]){"#", NULL}},
+                {.on_notification = handle_as_scripted, .queue = POOL, .failure_pause_ms = -2},
+                {.on_notification = handle_as_scripted, .queue = POOL, .failure_pause_ms = 10001},
         };
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
                 s->options = cases[i];

@@ -25,6 +25,7 @@ SOAK = bool(os.environ.get('CELADON_SOAK'))
 soak = pytest.mark.skipif(not SOAK, reason='make soak-worker runs this test')
 LANGUAGES = ['C', 'Python']
 HELD_MAX = 6  # the prefetch counts of both queues
+BUDGETS = 1000 + 16  # the failures of both queues without a pause
 
 
 @pytest.fixture
@@ -82,15 +83,17 @@ def test_failing_events_do_not_stop_the_good_events(site):
 
 @soak
 @in_both_languages
-def test_good_events_pass_100_and_200_failing_events_in_a_row(site):
+def test_good_events_pass_failing_events_in_a_row_within_and_beyond_the_budget(site):
     site.declare()
     site.start()
     waits = []
-    for failing in 100, 200, 0:
+    for failing in 400, 500, 200, 0:
         *_, good = site.publish(['failing'] * failing + ['good'])
         began = time.monotonic()
         site.wait_handled([good], seconds=failing / 4)
         waits.append(round(time.monotonic() - began))
+        is_spent = any(f'queue {QUEUE}: the budget' in line for line in site.worker.log.items())
+        assert is_spent == (len(site.of_kind('failing')) > 1000)
     assert site.finish() == 0
     return f'waits of {waits} s'
 
@@ -150,16 +153,16 @@ def test_crashing_events_with_different_delivery_counts_lose_nothing(sites, kind
 
 @soak
 @pytest.mark.parametrize('ignored', [0, 7])
-def test_an_outage_of_a_minute_makes_few_calls_and_no_dead_letter(sites, note, ignored):
+def test_an_outage_of_a_minute_makes_limited_calls_and_no_dead_letter(sites, note, ignored):
     def scenario(site):
         site.declare()
-        site.publish((['ignored'] * ignored + ['good'] * (10 - ignored)) * 60)
+        site.publish((['ignored'] * ignored + ['good'] * (10 - ignored)) * 300)
         site.begin_outage()
         began = time.monotonic()
         site.start()
         time.sleep(60)
         failures = sum(count for name, count in site.count('attempt').items() if name.startswith('good'))
-        assert 0 < failures <= HELD_MAX * (time.monotonic() - began + 1)
+        assert 0 < failures <= BUDGETS + len(site.count('handled')) / 4 + HELD_MAX * (time.monotonic() - began + 1)
         assert site.finish() == 0
         return f'{failures} failed calls'
 
@@ -338,7 +341,7 @@ def test_the_queue_worker_runs_on_the_embedded_broker(tmp_path):
     with open('/dev/full', 'w') as full, Example(built_example('queue-worker'), bus.url(), stdout=full) as worker:
         worker.log.first(lambda line: 'WORKER-QUEUE-DECLARED' in line)
         bus.publish(b'not JSON', b'{"order": 17}', exchange='', key=QUEUE)
-        worker.log.first(lambda line: 'retried in 2 s' in line)
+        worker.log.first(lambda line: 'attempt 3 of event' in line)
         assert worker.stop() == 0
     assert [bus.queue(name).ready for name in (QUEUE, RETRY, DEAD)] == [0, 1, 1]
     with open(tmp_path / 'output', 'w') as output, Example(built_example('queue-worker'), bus.url(), stdout=output):

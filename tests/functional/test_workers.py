@@ -129,7 +129,7 @@ class Site(contextlib.ExitStack):
 
     def wait_for_backoffs(self, seconds):
         """Wait until each handler has begun a backoff of this length."""
-        poll(lambda: self.count_lines(f'retried in {seconds} s') >= CONCURRENCY, 'the backoffs', PATIENCE_S + seconds)
+        poll(lambda: self.count_lines(f'retried in {seconds} s', f'attempt {(seconds - 1).bit_length() + 1} of event') >= CONCURRENCY, 'the backoffs', PATIENCE_S + seconds)
 
     def take_dead_letters(self, count):
         return sorted(payload_of(message)['instance_id'] for message in self.bus.take(DEAD, count))

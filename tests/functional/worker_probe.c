@@ -8,6 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
+enum { KEYS_MAX = 4 };
+
 static bool is_kind(const char *name, const char *kind)
 {
         return strncmp(name, kind, strlen(kind)) == 0 && access("repaired", F_OK) != 0;
@@ -39,9 +41,17 @@ static int run_worker(cel_ctx *ctx, void *arg)
 {
         char **argv = arg;
         json_auto_t *given = json_loads(argv[3], 0, NULL);
+        const char *keys[KEYS_MAX + 1] = {NULL};
+
+        for (size_t i = 0; i < KEYS_MAX; i++)
+                keys[i] = json_string_value(json_array_get(json_object_get(given, "keys"), i));
         const cel_worker_options options = {
                 .queue = json_string_value(json_object_get(given, "queue")),
                 .pool = json_string_value(json_object_get(given, "pool")),
+                .exchange = json_string_value(json_object_get(given, "exchange")),
+                .keys = *keys ? keys : NULL,
+                .quorum = json_is_true(json_object_get(given, "quorum")),
+                .max_attempts = (unsigned)json_integer_value(json_object_get(given, "max_attempts")),
                 .concurrency = (unsigned)json_integer_value(json_object_get(given, "concurrency")),
                 .attempt_ms = 1000 * json_integer_value(json_object_get(given, "timeout")),
                 .retry_queue = json_is_true(json_object_get(given, "retry_queue")) ? CEL_YES : CEL_UNDECIDED,
