@@ -6,7 +6,7 @@ import math
 from collections.abc import Collection
 from typing import Any
 
-from celadon import _messages
+from celadon import _core, _messages
 
 NO_SERIALIZER = _messages.NoSerializer()
 SHORT_STRING_BYTES_MAX = 255  # in AMQP
@@ -25,6 +25,17 @@ def short_string(name: str, value: Any) -> None:
     text(name, value)
     if '\0' in value or len(value.encode()) > SHORT_STRING_BYTES_MAX:
         raise ValueError(f'{name}={value!r:.200}: must have at most {SHORT_STRING_BYTES_MAX} bytes, and no NUL character')
+
+
+def url(value: str) -> str:
+    """The transport's URL, with the name under which RabbitMQ lists the connections of this process."""
+    text('url', value)
+    problem = _core.check_url(value)
+    if problem:
+        raise ValueError(f'URL: {problem}')
+    if value.startswith('rabbit:') and 'processname=' not in value:
+        return f'{value}{"&" if "?" in value else "?"}processname={_messages.process_name()}'
+    return value
 
 
 def texts(name: str, values: Any) -> None:
