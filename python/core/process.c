@@ -171,3 +171,21 @@ PyObject *process_resume(PyObject *module, PyObject *unused)
         }
         Py_RETURN_NONE;
 }
+
+/* A handler in Python does not learn the sender of its signal. */
+static void on_sigterm_in_child(int number, siginfo_t *info, void *context)
+{
+        if (info->si_pid != getppid())
+                return;
+        signal(number, SIG_DFL);
+        raise(number);
+}
+
+PyObject *process_obey_only_parent(PyObject *module, PyObject *unused)
+{
+        const struct sigaction action = {.sa_sigaction = on_sigterm_in_child,
+                                         .sa_flags = SA_SIGINFO | SA_RESTART};
+
+        sigaction(SIGTERM, &action, NULL);
+        Py_RETURN_NONE;
+}
