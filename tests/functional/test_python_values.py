@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Unusual Python values arrive as json.dumps() writes them, are converted as documented, or raise an exception."""
+
+import asyncio
+import collections
+import datetime
+import http
+import json
+import random
+import sys
+import types
+import uuid
+import weakref
+
+import pytest
+
+from test_python_aio import aio, celadon, in_a_loop
+
+REFUSALS = TypeError, ValueError, RuntimeError
+CONVERSIONS = {datetime.datetime(2030, 1, 2): '2030-01-02T00:00:00.000000', uuid.UUID(int=0): '00000000-0000-0000-0000-000000000000', frozenset([7]): [7]}
+Pair = collections.namedtuple('Pair', 'first rest')
+
+
+class Text(str):
+    """As a key, this differs from an equal str."""
+    __hash__ = object.__hash__
+
+
+KEYS = 'a', 'b', 'größe', '1', 1, 2.5, None, Text('a'), http.HTTPStatus.OK
+LEAVES = *KEYS, *CONVERSIONS, False, 2**70, '\0'
+
+
+def subclass(base, stored, **methods):
+    return type('Subclass', (base,), methods)(stored)
+
+
+class Values:
+    """The same seed gives the same value, because reading a value may change it."""
+
+    def __init__(self, seed):
+        self._rng = random.Random(seed)
+        self._kept = []  # json's own encoder borrows the items of a list
+        self._lists = [[]]
+
+    def make(self, depth=3):
+        rng = self._rng
+        if depth == 0 or rng.random() < 0.2:
+            return rng.choice(LEAVES)
+        items = [self.make(depth - 1) for _ in range(rng.randrange(4))]
+        pairs = [(rng.choice(KEYS), item) for item in items]
+        sequence, cycle = rng.choice([list, tuple]), []
+        cycle.append(cycle)
+        self._lists.append(items)
+        ordinary = [items, tuple(items), dict(pairs), collections.OrderedDict(pairs), collections.defaultdict(list, pairs), Pair(1, items)]
+        misleading = [subclass(sequence, [], __len__=lambda _: len(items), __iter__=lambda _: iter(items)),
+                      subclass(sequence, items, __len__=lambda _: 1000),
+                      subclass(sequence, items, __len__=lambda _: int('no length')),
+                      subclass(sequence, [cycle], __iter__=lambda _: iter(items)),
+                      subclass(dict, {'hidden': cycle}, items=lambda _: list(pairs))]
+        changing = [subclass(sequence, items, __len__=lambda _: self._change() or len(items)),
+                    subclass(sequence, items, __iter__=lambda _: self._change() or iter(items)),
+                    subclass(dict, pairs, items=lambda _: self._change() or list(pairs))]
+        refused = [cycle, types.MappingProxyType(dict(pairs)), collections.UserList(items), weakref.proxy(misleading[-1])]
+        self._kept.append([ordinary, misleading, changing, refused])
+        return rng.choice(3 * ordinary + 2 * misleading + 2 * changing + refused)
+
+    def _change(self):
+        """Empty a list of the value, or turn the list into a cycle."""
+        changed = self._rng.choice(self._lists)
+        changed[:] = self._rng.choice([[], [changed]])
+
+
+def refuse_equal_keys(pairs):
+    if len(dict(pairs)) < len(pairs):
+        raise ValueError('an entry would be lost')
+    return dict(pairs)
+
+
+def convert(value):
+    if type(value) not in map(type, CONVERSIONS):
+        raise TypeError('the manual promises no conversion')
+    return CONVERSIONS[value]
+
+
+@in_a_loop
+async def test_random_subclasses_proxies_cycles_and_changing_values_arrive_as_json_or_raise(rng):
+    class Endpoint:
+        async def echo(self, ctxt, value):
+            return value
+
+    async def publish(value):
+        await link.publish('values', value)
+        return (await events.get()).payload
+
+    async def notify(value):
+        await link.notifier('shop').info({}, 'value', value)
+        return (await events.get()).payload
+
+    async def call(value):
+        return await link.client('values-rpc').call({}, 'echo', value=value)
+
+    events, link, outcomes = asyncio.Queue(), aio.connect(f'memory://{uuid.uuid4()}'), set()
+    async with link, link.worker(events.put, queue='values'), link.worker(events.put, pool='pool'), link.server('values-rpc', 's', [Endpoint()]):
+        for _ in range(300):
+            seed, send = rng.getrandbits(32), rng.choice([publish, notify, call])
+            reference, sent = Values(seed), Values(seed)
+            try:
+                expected = json.loads(json.dumps(reference.make(), default=convert))
+            except REFUSALS:
+                expected = 'refused'
+            try:
+                arrived = await send(sent.make())
+            except REFUSALS:
+                arrived, again = 'refused', Values(seed)
+                with pytest.raises(REFUSALS):  # a refusal needs a reason
+                    json.loads(json.dumps(again.make(), default=convert), object_pairs_hook=refuse_equal_keys)
+            assert arrived in (expected, 'refused'), seed
+            outcomes.add(arrived == 'refused')
+    assert outcomes == {True, False}
+
+
+def test_a_list_like_the_errors_of_a_django_form_is_encoded_with_its_items():
+    class ErrorList(collections.UserList, list):
+        pass
+
+    assert aio.Message({'count': ErrorList(['Enter a whole number.'])}).payload == {'count': ['Enter a whole number.']}
+
+
+def test_equal_keys_are_refused_in_subclasses_and_at_any_depth():
+    deep = {1: 0, '1': 0}
+    for _ in range(150):
+        deep = [deep]
+    for value in deep, {'1': 0, Text('1'): 0}, subclass(dict, {'a': 0}, items=lambda _: [(1, 0), ('1', 0)]):
+        with pytest.raises(ValueError, match='two of its keys become "1"'):
+            aio.Message(value)
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason='None is immortal')
+def test_the_extension_counts_its_references_to_none():
+    """tools/test-pythons runs this test on the oldest Python, with an extension that is built with the newest headers."""
+    calls, before = 10_000, sys.getrefcount(None)
+    results = [celadon._core.check_url('memory://') for _ in range(calls)]
+    assert results[0] is None and sys.getrefcount(None) - before > calls / 2
