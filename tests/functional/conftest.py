@@ -53,6 +53,8 @@ def rng(request):
 
 @pytest.fixture(scope='session')
 def broker():
+    if os.environ.get('CELADON_BROKER') == 'none':
+        pytest.skip('CELADON_BROKER=none')
     with RabbitMQ(frugal=True) as broker:
         yield broker
 
@@ -68,7 +70,7 @@ def pytest_collection_modifyitems(items):
 @pytest.fixture(scope='session')
 def newest_broker(request):
     """It refuses queues that are neither durable nor exclusive."""
-    if os.environ.get('CELADON_BROKER') == releases.NEWEST:
+    if os.environ.get('CELADON_BROKER') in (releases.NEWEST, 'none'):
         yield request.getfixturevalue('broker')
         return
     with RabbitMQ(version=releases.NEWEST, frugal=True) as broker:

@@ -466,7 +466,7 @@ assert call('t') == 1
 def run_service(rest, url='celadon+memory://x', patch=''):
     """A process with a server and a call, and the rest of its program."""
     folder = os.path.join(os.path.dirname(program()), 'python')
-    return subprocess.run(['/usr/bin/python3', '-c', patch + SERVICE + rest, url, 'eventlet' if 'monkey_patch' in patch else 'threading'],
+    return subprocess.run([sys.executable, '-c', patch + SERVICE + rest, url, 'eventlet' if 'monkey_patch' in patch else 'threading'],
                           env={**os.environ, 'PYTHONPATH': folder, 'PYTHONWARNINGS': 'ignore'},  # newer ones warn of executors
                           capture_output=True, text=True, timeout=4 * PATIENCE_S, check=False)  # importing all takes long beside other tests
 

@@ -95,6 +95,7 @@ def test_the_exit_is_silent_and_closes_the_connection_with_a_handshake(bus, url)
     assert '[info]' in closings()[0]
 
 
+@pytest.mark.long
 def test_a_silent_broker_causes_a_timeout_and_does_not_prevent_the_exit():
     with socket.create_server(('127.0.0.1', 0)) as silent:
         done = run_program(f'import celadon; celadon.publish("rabbit://127.0.0.1:{silent.getsockname()[1]}/", "orders", 1, timeout=0.1)')

@@ -7,12 +7,13 @@ import pathlib
 import re
 import shutil
 import subprocess
+import sys
 
 from . import process, releases
 from .bridge import program
 from .waiting import Feed
 
-PYTHON = ['/usr/bin/python3', '-W', 'ignore']  # newer versions of oslo.messaging warn of executors
+PYTHON = [sys.executable, '-W', 'ignore']  # newer versions of oslo.messaging warn of executors
 FOLDER = pathlib.Path(__file__).parents[1]  # where the programs are
 
 
@@ -42,7 +43,7 @@ def python_of(release):
                                        *driver_libraries().values()], text=True)
     for path in missing.splitlines():
         shutil.copy(path, lent)
-    return [releases.OTHER_DEBIAN, release, 'env', f'LD_LIBRARY_PATH={lent}', *PYTHON]
+    return [releases.OTHER_DEBIAN, release, 'env', f'LD_LIBRARY_PATH={lent}', '/usr/bin/python3', *PYTHON[1:]]
 
 
 class PythonService:

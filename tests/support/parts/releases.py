@@ -4,7 +4,6 @@
 import functools
 import os
 import pathlib
-import platform
 import subprocess
 import unittest
 
@@ -16,7 +15,8 @@ OTHER_DEBIAN = str(pathlib.Path(__file__).parents[3] / 'tools' / 'other-debian')
 BROKERS = {'3.10': 'bookworm', '4.0': 'trixie', '4.3': 'forky'}
 OLDEST, *_, NEWEST = BROKERS
 
-HERE = platform.freedesktop_os_release().get('VERSION_CODENAME')
+# The tests also run on Python 3.9, which lacks platform.freedesktop_os_release().
+HERE = pathlib.Path('/etc/os-release').read_text(encoding='utf-8').partition('VERSION_CODENAME=')[2].partition('\n')[0] or None
 OWN = next((version for version, release in BROKERS.items() if release == HERE), None)  # RabbitMQ's version on this machine
 
 
