@@ -33,6 +33,12 @@ typedef enum bridge_scan_kind {
         BRIDGE_SCAN_DELAYED, /* at a delivery limit, a message moves on to its next queue */
 } bridge_scan_kind;
 
+/* The dead-letter queues in which new messages have arrived between the copies of a pass that republishes. */
+typedef struct bridge_reordered {
+        unsigned queues_n;
+        char first[256]; /* the name of the first such queue */
+} bridge_reordered;
+
 typedef struct bridge_scan_options {
         const char *queue;
         cel_queue_state state; /* as the broker has just reported it */
@@ -53,6 +59,8 @@ typedef struct bridge_scan_options {
 
         /* A pass that republishes does not visit new messages. It adds here how many arrive soon after a move. May be NULL. */
         uint64_t *arrived;
+
+        bridge_reordered *reordered; /* borrowed; the pass may add its queue */
 } bridge_scan_options;
 
 /* Returns 0 if all messages were visited, or else BRIDGE_SCAN_STOP, BRIDGE_SCAN_FULL or BRIDGE_SCAN_LATE. Messages that arrive meanwhile may be

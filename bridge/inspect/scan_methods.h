@@ -25,7 +25,8 @@ typedef struct scan_pass {
         cel_transport *transport;           /* borrowed */
         uint64_t reconnects;                /* of the transport, at the start */
         int64_t started_ms;                 /* since 1970 */
-        cel_time late;                      /* when the pass ends with BRIDGE_SCAN_LATE */
+        bool has_high_limit; /* a new message can be requeued twice without reaching the delivery limit */
+        cel_time late;       /* when the pass ends with BRIDGE_SCAN_LATE */
 
         uint64_t counted, visited; /* the queue's messages at the start, and those that have arrived */
         uint64_t
@@ -57,10 +58,10 @@ int scan_open_consumer(cel_ctx *ctx, const scan_pass *pass, unsigned prefetch, c
  * Waits:  as scan_open_consumer(). */
 void scan_expect_returns(cel_ctx *ctx, scan_pass *pass, uint64_t n);
 
-/* Close a cancelled consumer. The broker requeues the consumer's messages a moment later. `is_followed`: wait for that, so that the messages
- * of the next consumer come behind.
+/* Close a cancelled consumer. The broker requeues the consumer's messages a moment later. Wait until `awaited` more messages are
+ * ready, so that the messages of the next consumer come behind.
  * Waits:  2 s at most, likewise. */
-void scan_close_consumer(cel_ctx *ctx, const scan_pass *pass, cel_consumer *consumer, bool is_followed);
+void scan_close_consumer(cel_ctx *ctx, const scan_pass *pass, cel_consumer *consumer, unsigned awaited);
 
 /* Count the ready messages, while the pass has `consumers_n` consumers, at least one. Sets `has_rival` if the queue has more.
  * Waits:  as scan_open_consumer(). */

@@ -11,7 +11,11 @@
  *
  * A quorum queue puts a requeued message before the messages that it has never delivered, but behind those that were requeued earlier. To keep
  * the order, only the newest window gets messages, the windows close from the oldest to the newest, and a pass that a callback has stopped
- * goes on until it holds all messages that were requeued before. */
+ * goes on until it holds all messages that were requeued before.
+ *
+ * At a cancel, a quorum queue itself requeues the messages that were in flight to the consumer, and so before the held messages. A last window
+ * fetches those messages. That window asks for no more messages than are ready, so it gets full, and has nothing in flight at its own cancel.
+ * Closing a consumer without a cancel is no alternative: that changes the order even of a quiet queue. */
 #include "bridge/inspect/scan_methods.h"
 
 #include "base/list.h"
@@ -31,6 +35,7 @@ enum {
         SPARSE = 50,                                     /* held messages for each removed message */
         SMALL_WINDOWS_MAX = SCAN_CONSUMERS_MAX * 9 / 10, /* the other windows are for new messages */
         REQUEUED_OFTEN = 8,                              /* `doctor` warns of a delivery limit below 10 */
+        QUIET_CANCEL_MS = 25, /* the wait after a cancel, if no message has arrived during the pass */
 };
 
 typedef struct scan scan;
@@ -69,6 +74,7 @@ struct scan {
         uint64_t old_n;       /* visited messages from before the start */
         bool has_new;         /* a later message has arrived */
         bool was_redelivered; /* the last message had been requeued before */
+        bool is_over;         /* further messages are only held */
         cel_time active_at;   /* the last progress */
 };
 
@@ -135,9 +141,11 @@ static int visit_message(cel_ctx *ctx, scan *s, const cel_message *message)
 {
         bool is_new = message && bridge_letter_queued_ms(message) >= s->pass->started_ms;
 
+        s->pass->was_requeued_often |= message && bridge_has_come_back(message, REQUEUED_OFTEN);
+        if (s->is_over)
+                return BRIDGE_SCAN_KEEP;
         s->pass->visited++;
         s->was_redelivered = !message || message->redelivered;
-        s->pass->was_requeued_often |= message && bridge_has_come_back(message, REQUEUED_OFTEN);
         s->has_new |= is_new;
         s->old_n += !is_new;
         if (!is_new || s->pass->visited <= s->pass->counted)
@@ -199,7 +207,7 @@ static unsigned choose_prefetch(const scan *s)
         return (unsigned)MIN(MAX(needed, PREFETCH_MIN), PREFETCH_MAX);
 }
 
-static int open_window(cel_ctx *ctx, scan *s, unsigned prefetch)
+static int add_window(cel_ctx *ctx, scan *s, unsigned prefetch)
 {
         if (s->windows_n == SCAN_CONSUMERS_MAX)
                 return BRIDGE_SCAN_FULL;
@@ -212,7 +220,16 @@ static int open_window(cel_ctx *ctx, scan *s, unsigned prefetch)
         w->prefetch = cel_consumer_prefetch(w->consumer);
         s->windows_n++;
         s->active_at = cel_ctx_now(ctx);
-        return cel_spawn(ctx, s->receivers, "receive", receive_messages, w, NULL);
+        return 0;
+}
+
+static int open_window(cel_ctx *ctx, scan *s, unsigned prefetch)
+{
+        int r = add_window(ctx, s, prefetch);
+
+        return r != 0 ? r
+                      : cel_spawn(ctx, s->receivers, "receive", receive_messages,
+                                  &s->windows[s->windows_n - 1], NULL);
 }
 
 /* A window that holds all its messages gets no others anyway, and stays visible to other commands. */
@@ -389,6 +406,8 @@ static void run_pass(cel_ctx *ctx, scan *s)
                 scan_note_end(ctx, s->pass, r);
 }
 
+/* --- The end of the pass ---------------------------------------------------------------------- */
+
 static uint64_t count_unacknowledged(const scan *s)
 {
         uint64_t n = 0;
@@ -398,20 +417,76 @@ static uint64_t count_unacknowledged(const scan *s)
         return n;
 }
 
+static void cancel_window(cel_ctx *ctx, window *w)
+{
+        cel_delivery *delivery;
+
+        scan_note_end(ctx, w->scan->pass, cel_consumer_cancel(ctx, w->consumer));
+        while (cel_consumer_try_receive(w->consumer, &delivery) >= 0)
+                scan_note_end(ctx, w->scan->pass, accept_delivery(ctx, w, delivery));
+}
+
+/* The last window requeues a message for the second time in one pass. That is safe only below a high delivery limit, and only for a new
+ * message, whose delivery count was 0. So all counted messages must have been visited. */
+static bool needs_last_window(const scan *s)
+{
+        const scan_pass *pass = s->pass;
+
+        if (s->is_classic || s->options->kind != BRIDGE_SCAN_DEAD_LETTERS || pass->end < 0 || pass->has_rival)
+                return false;
+        return pass->has_high_limit && pass->visited >= pass->counted && count_unacknowledged(s) > 0 &&
+               !is_full(s);
+}
+
+/* Hold the messages that the cancel has requeued. A signal would end a receiver task, and bodies would pile up, so this task receives. */
+static void fill_last_window(cel_ctx *ctx, scan *s)
+{
+        const window *cancelled = &s->windows[s->windows_n - 1];
+        unsigned in_flight_max = cancelled->prefetch - cancelled->unacknowledged;
+        cel_queue_state state;
+
+        /* The broker requeues a moment after it has confirmed the cancel. */
+        if (cel_sleep_ms(ctx, s->pass->visited > s->pass->counted ? SCAN_POLL_MS : QUIET_CANCEL_MS) < 0 ||
+            cel_transport_inspect_queue(ctx, s->pass->transport, s->options->queue, &state) < 0 ||
+            state.messages == 0 || add_window(ctx, s, MIN(state.messages, in_flight_max)) != 0)
+                return;
+        window *last = &s->windows[s->windows_n - 1];
+
+        s->is_over = true;
+        while (!is_full(s) && s->pass->end >= 0) {
+                CEL_WITHIN_MS(ctx, SCAN_MISSING_MS);
+                cel_delivery *delivery;
+
+                if (cel_consumer_receive(ctx, last->consumer, &delivery) < 0)
+                        break;
+                scan_note_end(ctx, s->pass, accept_delivery(ctx, last, delivery));
+        }
+        cancel_window(ctx, last);
+}
+
+/* How many more messages must be ready after a window has closed, before another window closes or a pass republishes? New dead letters
+ * become ready too, so one message proves nothing. Other queues lose messages meanwhile, and might never reach the full number. */
+static unsigned count_awaited(const scan *s, const window *w)
+{
+        bool is_followed = w + 1 < s->windows + s->windows_n || s->pass->was_requeued_often;
+
+        if (!is_followed || s->is_classic)
+                return 0;
+        return s->options->kind == BRIDGE_SCAN_DEAD_LETTERS ? w->unacknowledged : MIN(w->unacknowledged, 1);
+}
+
 /* All consumers are cancelled before the first closes, or else one would get the messages of another. */
 static void close_scan(cel_ctx *ctx, scan *s)
 {
         CEL_SHIELDED_MS(ctx, 2 * SCAN_SILENT_MS_MAX);
         cel__list *lists[] = {&s->held, &s->waiting, &s->later};
-        cel_delivery *delivery;
 
         if (s->publishers)
                 cel_scope_close(ctx, s->publishers);
-        for (window *w = s->windows; w < s->windows + s->windows_n; w++) {
-                scan_note_end(ctx, s->pass, cel_consumer_cancel(ctx, w->consumer));
-                while (cel_consumer_try_receive(w->consumer, &delivery) >= 0)
-                        scan_note_end(ctx, s->pass, accept_delivery(ctx, w, delivery));
-        }
+        for (window *w = s->windows; w < s->windows + s->windows_n; w++)
+                cancel_window(ctx, w);
+        if (needs_last_window(s))
+                fill_last_window(ctx, s);
         if (s->receivers) {
                 cel_scope_cancel(s->receivers);
                 cel_scope_close(ctx, s->receivers);
@@ -419,13 +494,8 @@ static void close_scan(cel_ctx *ctx, scan *s)
         if (s->windows_n > 0 && is_lost(s)) /* and with it the last acknowledgements */
                 scan_note_end(ctx, s->pass, scan_fail_as_lost(ctx));
         scan_expect_returns(ctx, s->pass, s->is_classic ? 0 : count_unacknowledged(s));
-        for (unsigned i = 0; i < s->windows_n; i++) {
-                bool is_followed = i + 1 < s->windows_n ||
-                                   s->pass->was_requeued_often; /* by a pass that republishes */
-
-                scan_close_consumer(ctx, s->pass, s->windows[i].consumer,
-                                    is_followed && !s->is_classic && s->windows[i].unacknowledged > 0);
-        }
+        for (window *w = s->windows; w < s->windows + s->windows_n; w++)
+                scan_close_consumer(ctx, s->pass, w->consumer, count_awaited(s, w));
         for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
                 cel__list_for_each (node, lists[i])
                         settle_entry(cel__container(node, entry, node), CEL_SETTLE_REQUEUE);

@@ -6,6 +6,7 @@
 #define CELADON_BRIDGE_WHERE_H
 
 #include "bridge/config/config.h"
+#include "bridge/inspect/scan.h"
 
 #include <celadon/ctx.h>
 #include <jansson.h>
@@ -21,6 +22,7 @@ typedef struct bridge_where {
         json_t *waiting;
         /* Counts of dead letters and parked events. `unseen` were skipped, because the search ended early or a queue has an `error`. */
         uint64_t looked_at, unseen;
+        bridge_reordered reordered;
 } bridge_where;
 
 /* Search the queues at all brokers.

@@ -348,6 +348,85 @@ def test_a_list_that_cannot_be_written_stops_the_command(bus, tmp_path, words):
 # --- Order and memory ---
 
 
+def run_with_late_arrivals(bus, tmp_path, words, letters, user=USER):
+    """Publish `letters` when the command has cancelled its first consumer. Returns the command's standard error and its peak memory."""
+    with AmqpProxy(bus.broker.port) as proxy, bus.channel() as channel:
+        rule = proxy.at('broker', 'basic.cancel-ok', hold)
+        running = process.spawn([program(), *command_line(words, write_config(tmp_path, bus.url(user, port=proxy.port)))],
+                                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        rule.happened.wait_for(1)
+        for message in letters:
+            channel.basic_publish_confirm(message, routing_key=DEAD)
+        rule.release()
+        peak = wait_for_peak_memory(running)
+        return running.communicate()[1], peak
+
+
+def wait_for_peak_memory(running):
+    peak = 0
+    while not process.wait_end(running, 0.01):
+        peak = max(peak, process.rss_bytes(running.pid, at_most=True) or 0)
+    assert running.wait() == 0
+    return peak
+
+
+@pytest.mark.parametrize('command', ['summary', 'where', 'replay --dry-run'])
+def test_a_dead_letter_that_is_requeued_at_the_cancel_stays_behind_the_others(bus, tmp_path, command):
+    """RabbitMQ requeues a message that is in flight at a cancel. The test requeues a new dead letter at that moment, without the race."""
+    prepare(bus, HIGH, [letter(number) for number in range(5)])
+
+    def publish_and_requeue():
+        yield letter(5, 'new')
+        requeue_all(bus, 1, 1)
+
+    errors, _ = run_with_late_arrivals(bus, tmp_path, COMMANDS[command], publish_and_requeue())
+    assert numbers_in(bus, DEAD) == list(range(6)) and 'overtaken' not in errors
+
+
+@pytest.mark.long
+def test_dead_letters_keep_their_order_under_traffic(bus, tmp_path):
+    prepare(bus, HIGH, [letter(number) for number in range(700)])
+    count = 700
+    with bus.channel() as channel:
+        for command in 'summary', 'where', 'replay --dry-run', 'list --limit':
+            running = process.spawn([program(), *command_line(COMMANDS[command], write_config(tmp_path, bus.url()))], stdout=subprocess.DEVNULL)
+            last = count + 2000
+            while count < last and not process.wait_end(running, 0.001):
+                channel._basic_publish(letter(count, 'new'), routing_key=DEAD)
+                count += 1
+            assert running.wait(PATIENCE_S) == 0
+            poll(lambda: channel.queue_declare(DEAD, passive=True).message_count == count, 'the dead letters')
+    assert numbers_in(bus, DEAD) == list(range(count))
+
+
+@pytest.mark.long
+def test_the_last_consumer_holds_no_bodies(bus, tmp_path):
+    prepare(bus, HIGH, [letter(0)])
+    large = (letter(number, 'new', filler=2_000_000) for number in range(1, 60))
+    _, peak = run_with_late_arrivals(bus, tmp_path, COMMANDS['summary'], large)
+    assert 0 < peak < 100 * 2**20 and numbers_in(bus, DEAD) == list(range(60))
+
+
+def test_a_queue_with_a_low_delivery_limit_gets_no_last_consumer(bus, tmp_path):
+    """A read-only user's `purge --all` requeues the new dead letters. A second requeue would drop a dead letter."""
+    prepare(bus, 1, [letter(0), letter(1, 'new')])
+
+    def publish_and_requeue():
+        yield letter(2, 'new')
+        requeue_all(bus, 1, 1)
+
+    run_with_late_arrivals(bus, tmp_path, ['dead-letters', 'purge', '--all', '--yes'], publish_and_requeue(), bus.add_user(['', '', '.*']))
+    assert sorted(numbers_in(bus, DEAD)) == [1, 2]
+
+
+@pytest.mark.parametrize('command, arrived', [('summary', 1), ('where', 1), ('replay --dry-run', 1), ('summary', 0)])
+def test_a_command_that_republishes_reports_arrivals(bus, tmp_path, command, arrived):
+    prepare(bus, 20, [letter(number) for number in range(5)])
+    errors, _ = run_with_late_arrivals(bus, tmp_path, COMMANDS[command], [letter(5, 'new')] * arrived)
+    assert errors.count(f'queue {DEAD}: dead letters arrived') == arrived
+    assert numbers_in(bus, DEAD) == [0, *[5] * arrived, 1, 2, 3, 4]
+
+
 @pytest.mark.long
 def test_a_quorum_queue_keeps_its_order_beyond_one_prefetch_count(bus, tmp_path):
     count = 21000
@@ -365,10 +444,7 @@ def test_large_dead_letters_keep_their_order_in_little_memory(bus, tmp_path, que
     prepare(bus, queue, [letter(number, filler=500_000) for number in range(300)])
     path = write_config(tmp_path, bus.url())
     running = process.spawn([program(), *command_line(COMMANDS['list --limit'], path)], stdout=subprocess.DEVNULL)
-    peak = 0
-    while not process.wait_end(running, 0.01):
-        peak = max(peak, process.rss_bytes(running.pid, at_most=True) or 0)
-    assert running.wait() == 0 and 0 < peak < 100 * 2**20
+    assert 0 < wait_for_peak_memory(running) < 100 * 2**20
     assert run(path, 'replay', '--limit', 150, '--rate', '100/s')[-1]['replayed'] == 150
     assert (numbers_in(bus, SOURCE), numbers_in(bus, DEAD)) == (list(range(150)), list(range(150, 300)))
 
