@@ -19,7 +19,7 @@
 
 enum {
         LINE_BYTES_MAX = 1024 * 1024 * 1024, /* for RabbitMQ's largest message, with escapes */
-        FINGERPRINT_DIGITS = 16,
+        FINGERPRINT_DIGITS = BRIDGE_FINGERPRINT_BYTES - 1,
 };
 
 /* --- Fingerprints ----------------------------------------------------------------------------- */
@@ -66,19 +66,27 @@ static uint64_t get_fingerprint(uint64_t failure, const bridge_dead *dead)
                           message->body, message->body_bytes);
 }
 
-int bridge_export_write(const bridge_dead *dead, json_t **ret_json)
+int bridge_export_fingerprint(const bridge_dead *dead, char ret_text[BRIDGE_FINGERPRINT_BYTES])
 {
-        char fingerprint[FINGERPRINT_DIGITS + 1];
-        json_auto_t *object = NULL;
         uint64_t failure;
         int r = hash_failure(dead->letter->route, dead->message, &failure);
+
+        if (r >= 0)
+                snprintf(ret_text, BRIDGE_FINGERPRINT_BYTES, "%016" PRIx64, get_fingerprint(failure, dead));
+        return r;
+}
+
+int bridge_export_write(const bridge_dead *dead, json_t **ret_json)
+{
+        char fingerprint[BRIDGE_FINGERPRINT_BYTES];
+        json_auto_t *object = NULL;
+        int r = bridge_export_fingerprint(dead, fingerprint);
 
         if (r >= 0)
                 r = bridge_sample_write(dead->message, dead->letter->route, &object);
         if (r < 0)
                 return r;
         json_object_del(object, "redelivered"); /* by earlier passes */
-        snprintf(fingerprint, sizeof(fingerprint), "%016" PRIx64, get_fingerprint(failure, dead));
         if (json_object_set_new(object, "fingerprint", json_string(fingerprint)) < 0 ||
             (dead->broker && json_object_set_new(object, "broker", bridge_json_text(dead->broker)) < 0))
                 return CEL_ENOMEM;

@@ -15,6 +15,12 @@
  * Errors: CEL_ENOMEM. */
 int bridge_export_write(const bridge_dead *dead, json_t **ret_json);
 
+enum { BRIDGE_FINGERPRINT_BYTES = 17 };
+
+/* The member `fingerprint` of that line, which stays the same when a pass requeues or republishes the dead letter.
+ * Errors: CEL_ENOMEM. */
+int bridge_export_fingerprint(const bridge_dead *dead, char ret_text[BRIDGE_FINGERPRINT_BYTES]);
+
 /* --- Reading ------------------------------------------------------------------------------------ */
 
 typedef struct bridge_export_reader {

@@ -60,6 +60,9 @@ typedef struct bridge_scan_options {
         /* A pass that republishes does not visit new messages. It adds here how many arrive soon after a move. May be NULL. */
         uint64_t *arrived;
 
+        /* Set before each `visit`: the message's position among the deliveries, from 1, or 0 if `visit` gets the message again. May be NULL. */
+        uint64_t *position;
+
         bridge_reordered *reordered; /* borrowed; the pass may add its queue */
 } bridge_scan_options;
 

@@ -45,6 +45,9 @@ int scan_by_republishing(cel_ctx *ctx, scan_pass *pass);
 /* Set the pass's result. The first error wins, and otherwise the first result. */
 void scan_note_end(cel_ctx *ctx, scan_pass *pass, int end);
 
+/* Call `visit`. A pass that already has a result keeps the message instead. */
+int scan_visit(cel_ctx *ctx, const scan_pass *pass, const cel_message *message, uint64_t position);
+
 bool scan_has_reconnected(const scan_pass *pass);
 
 /* Returns CEL_ECLOSED, with the text for a lost connection. */

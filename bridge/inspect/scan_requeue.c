@@ -66,8 +66,9 @@ struct scan {
 
         /* Of entry. `held` stay in the queue. `waiting` wait for their turn with their bodies, `later` without. */
         cel__list held, waiting, later;
-        size_t bytes;    /* of `waiting`, and of the messages being published */
-        unsigned coming; /* requeued from `later`, and not here again yet */
+        size_t bytes;     /* of `waiting`, and of the messages being published */
+        unsigned coming;  /* requeued from `later`, and not here again yet */
+        unsigned repeats; /* as `coming`, but only a redelivered message lowers this number */
         unsigned publishing;
         uint64_t moved;
 
@@ -139,18 +140,22 @@ static void carry_out(cel_ctx *ctx, entry *e, int action)
 
 static int visit_message(cel_ctx *ctx, scan *s, const cel_message *message)
 {
-        bool is_new = message && bridge_letter_queued_ms(message) >= s->pass->started_ms;
-
         s->pass->was_requeued_often |= message && bridge_has_come_back(message, REQUEUED_OFTEN);
         if (s->is_over)
                 return BRIDGE_SCAN_KEEP;
         s->pass->visited++;
         s->was_redelivered = !message || message->redelivered;
+        bool is_repeated = s->was_redelivered && s->repeats > 0;
+        s->repeats -= is_repeated;
+        uint64_t position = is_repeated ? 0 : s->pass->visited + s->repeats;
+        int64_t queued_ms = message ? bridge_letter_queued_ms(message) : 0;
+        bool is_new = queued_ms != 0 ? queued_ms >= s->pass->started_ms : position > s->pass->counted;
+
         s->has_new |= is_new;
         s->old_n += !is_new;
         if (!is_new || s->pass->visited <= s->pass->counted)
                 s->active_at = cel_ctx_now(ctx);
-        return s->pass->end != 0 ? BRIDGE_SCAN_KEEP : s->options->visit(ctx, message, s->options->arg);
+        return scan_visit(ctx, s->pass, message, position);
 }
 
 /* --- Messages that arrive --------------------------------------------------------------------- */
@@ -307,6 +312,7 @@ static int fetch_again(cel_ctx *ctx, scan *s)
                 s->old_n -= s->old_n > 0;
                 s->pass->visited--;
                 s->coming++;
+                s->repeats++;
                 settle_entry(e, CEL_SETTLE_REQUEUE);
         }
         s->active_at = cel_ctx_now(ctx);

@@ -39,6 +39,11 @@ typedef struct bridge_letter {
         int64_t dead_ms; /* since 1970; 0: the letter does not say */
         int64_t status, attempts, replays;
         bool maybe_delivered;
+
+        /* Set by bridge_worker_letter_complete(). */
+        int64_t first_failure_ms; /* since 1970; 0: unknown */
+        bool has_unknown_attempts;
+        bool is_from_broker; /* RabbitMQ has dead-lettered the message */
 } bridge_letter;
 
 /* The letters to take. NULL and 0: any. */
