@@ -5,10 +5,12 @@
 
 #include "bridge/inspect/time_limit.h"
 #include "cli/cli.h"
+#include "cli/line_check.h"
 
 #include "bridge/config/transport_url.h"
 #include "bridge/inspect/sample.h"
 #include "bridge/inspect/scan.h"
+#include "bridge/letter/worker_letter.h"
 #include "bridge/text/lenient_input.h"
 #include <celadon/celadon.h>
 #include <inttypes.h>
@@ -140,6 +142,8 @@ static int publish_one(cel_ctx *ctx, const job *j, cel_transport *bus, cel_messa
         if (r != CEL_EUNROUTABLE || j->exchange)
                 return r;
         r = cel_transport_declare_queue(ctx, bus, &(cel_queue){.name = j->key, .durable = true});
+        if (r >= 0 && j->target) /* the name may be a typing error */
+                cli_say(j->verb, "the destination queue \"%s\" did not exist, and was created", j->key);
         return r < 0 ? r : cel_publish(ctx, bus, &message, CEL_PUBLISH_MANDATORY);
 }
 
@@ -308,9 +312,13 @@ static int get(cel_ctx *ctx, job *j)
 
 static int publish_moved(cel_ctx *ctx, const job *j, const cel_message *message)
 {
+        cel_auto(cel_headers) *headers = NULL;
+        cel_message moved = *message;
         CEL_WITHIN_MS(ctx, j->timeout_ms);
 
-        return cli_name_timeout(ctx, publish_one(ctx, j, j->target, *message), j->timeout_ms);
+        if (!bridge_is_retry_queue(j->key) && bridge_worker_restore_priority(&moved, &headers) < 0)
+                return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        return cli_name_timeout(ctx, publish_one(ctx, j, j->target, moved), j->timeout_ms);
 }
 
 static int move(cel_ctx *ctx, job *j)
@@ -502,7 +510,7 @@ static const cli_verb bus_move = {
                 "Move the messages that are ready in a queue to another queue, on any broker, in order and with their "
                 "properties and headers. A message leaves its queue only after the publisher confirm of the "
                 "destination. A failure or ^C loses no message, but may duplicate one. A missing destination queue "
-                "is declared as durable.",
+                "is declared as durable, with a notice on standard error.",
         .arguments = (const cli_value[]){{"QUEUE", CLI_TEXT(job, queue), .required = true,
                                           .help = "the source queue"},
                                          {"KEY", CLI_TEXT(job, key), .required = true,
@@ -576,10 +584,10 @@ static const cli_verb bus_vacuum = {
 
 const cli_verb cli_bus = {
         .name = "bus",
-        .summary = "inspect and maintain the embedded broker (bus://)",
+        .summary = "publish, get and move messages on any broker; maintain bus://",
         .about =
-                "Inspect and maintain the embedded broker (bus:///path/to/file.db). publish, get and move also "
-                "work with RabbitMQ.",
+                "publish, get and move work with RabbitMQ and with the embedded broker (bus:///path/to/file.db). The other "
+                "subcommands inspect and maintain the embedded broker.",
         .verbs = (const cli_verb *const[]){&bus_check, &bus_delete, &bus_get, &bus_ls, &bus_move,
                                            &bus_publish, &bus_purge, &bus_show, &bus_vacuum, NULL},
 };
@@ -636,6 +644,8 @@ static int run_verb(const cli_verb *verb, int argc, char **argv)
                 return CLI_USAGE;
         if (j.lines && !decode_lines(&j))
                 return CLI_USAGE;
+        if (j.lines)
+                cli_check_lines(verb, j.body, j.body_bytes);
         cli_stop_on_all_signals();
         status = cli_main(CLI_STACK_USUAL, act, &j);
         if (status != 0 && j.lines && strcmp(j.body_path, "-") == 0) /* a pipe may have had the only copy */

@@ -78,3 +78,19 @@ def test_lines_from_a_pipe_that_were_not_published_are_printed(source):
     assert done.returncode != 0 and done.stdout == rest and 'line 3: ' in done.stderr
     assert in_file(source, 'work') == MESSAGES[:2]
     assert publish_lines('bus:///dev/null/bus.db', 'work', as_lines(MESSAGES)).stdout == as_lines(MESSAGES)
+
+
+def test_a_move_reports_that_it_has_created_its_destination(source):
+    first, second = (run_program('bus', 'move', '--url', source, 'failed', 'wrok', '--count', '2') for _ in range(2))
+    assert (first.stderr.count('"wrok" did not exist, and was created'), second.stderr) == (1, '')
+
+
+@pytest.mark.parametrize('lines, warning', [
+    (json.dumps({'order': 17}, indent=2), 'line 1 is not'), (json.dumps([1, 2], indent=2), 'line 1 is not'),
+    ('{"a": 1}\n\nDone.\nBye.\n', 'line 3 is not'), ('{"a": 1}\r\n \r\n\r\n', 'line 2 is blank'), ('one\n\ntwo\n', 'line 2 is blank'),
+    ('[INFO] one\n17\n{name} two\n', None), ('{"a": 1}\r\n[2]\r\n3\r\n', None)])
+def test_blank_lines_and_broken_json_are_published_with_one_warning(tmp_path, lines, warning):
+    url = f'bus://{tmp_path}/bus.db'
+    done = publish_lines(url, 'work', lines)
+    assert (done.returncode, len(done.stderr.splitlines())) == (0, bool(warning)) and (warning or '') in done.stderr
+    assert json.loads(run_program('bus', 'ls', '--url', url, '--json').stdout)['ready'] == len(lines.splitlines())
