@@ -19,6 +19,8 @@ use_stderr = true
 event_pipeline_cfg_file = {pipeline}
 [notification]
 pipelines = event
+batch_size = 100
+batch_timeout = 1
 notification_control_exchanges = {exchange}
 [oslo_messaging_notifications]
 topics = {topic}

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The least that anything on RabbitMQ has to do: consume and acknowledge, one by one, in a blocking loop on
+ * The least that anything on RabbitMQ has to do: consume and acknowledge, in batches, in a blocking loop on
  * librabbitmq. Prints the seconds from the first message to the last acknowledgement, then waits for SIGTERM.
  */
 #include "peer.h"
@@ -18,8 +18,8 @@ static double seconds_now(void)
         return (double)t.tv_sec + (double)t.tv_nsec * 1e-9;
 }
 
-/* Consume `n` messages; returns the seconds it took. */
-static double consume(amqp_connection_state_t conn, long n)
+/* Consume `n` messages, with one acknowledgement for each `batch`; returns the seconds it took. */
+static double consume(amqp_connection_state_t conn, long n, long batch)
 {
         double start = 0;
 
@@ -30,7 +30,9 @@ static double consume(amqp_connection_state_t conn, long n)
                 peer_expect(amqp_consume_message(conn, &envelope, NULL, 0), "wait for a message");
                 if (i == 0)
                         start = seconds_now();
-                peer_expect_ok(amqp_basic_ack(conn, PEER_CHANNEL, envelope.delivery_tag, 0), "acknowledge");
+                if ((i + 1) % batch == 0 || i + 1 == n)
+                        peer_expect_ok(amqp_basic_ack(conn, PEER_CHANNEL, envelope.delivery_tag, 1),
+                                       "acknowledge");
                 amqp_destroy_envelope(&envelope);
         }
         return seconds_now() - start;
@@ -50,8 +52,10 @@ int main(int argc, char **argv)
         sigprocmask(SIG_BLOCK, &ending, NULL);
 
         amqp_connection_state_t conn = peer_connect(argv[1]);
-        peer_consume(conn, argv[2], (uint16_t)atoi(argv[4]));
-        printf("%.6f\n", consume(conn, atol(argv[3])));
+        uint16_t prefetch = (uint16_t)atoi(argv[4]);
+
+        peer_consume(conn, argv[2], prefetch);
+        printf("%.6f\n", consume(conn, atol(argv[3]), prefetch < 4 ? 1 : prefetch / 4));
         fflush(stdout);
         sigwait(&ending, &which);
 

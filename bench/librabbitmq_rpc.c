@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { IN_FLIGHT_MAX = 10000 };
+enum { IN_FLIGHT_MAX = 10000, ACK_BATCH = 16 };
 
 static void consume(amqp_connection_state_t conn, amqp_bytes_t queue, bool acknowledge)
 {
@@ -51,7 +51,9 @@ static _Noreturn void serve(amqp_connection_state_t conn, amqp_bytes_t queue)
                 amqp_basic_properties_t properties = {._flags = AMQP_BASIC_CORRELATION_ID_FLAG,
                                                       .correlation_id = asked->correlation_id};
 
-                peer_expect_ok(amqp_basic_ack(conn, PEER_CHANNEL, request.delivery_tag, 0), "acknowledge");
+                if (request.delivery_tag % ACK_BATCH == 0) /* Celadon acknowledges in batches too */
+                        peer_expect_ok(amqp_basic_ack(conn, PEER_CHANNEL, request.delivery_tag, 1),
+                                       "acknowledge");
                 publish(conn, asked->reply_to, &properties, request.message.body);
                 amqp_destroy_envelope(&request);
         }

@@ -22,6 +22,7 @@ QUORUM: dict[str, Any] = {'x-queue-type': 'quorum'}
 ORDERED_QUORUM = {**QUORUM, 'x-single-active-consumer': True, 'x-delivery-limit': 1_000_000_000}
 BY_ACCOUNT = {'order': 'key', 'order_key': '{json:/account}'}
 IN_FLIGHT = 64
+LANE_DEPTH = 100  # the default; an ordered route prefetches this many more events
 LAST_RETRY_S = 600  # the longest wait for the last event after the publisher has finished
 
 
@@ -122,7 +123,8 @@ def start_forwarder(vhost: Vhost, traffic: Traffic, in_flight: int = IN_FLIGHT, 
 
 
 def start_node(vhost: Vhost, traffic: Traffic, in_flight: int = IN_FLIGHT, is_ordered: bool = False, options: Sequence[str] = ()) -> Program:
-    node = Program('Node.js', ['node', NODE / 'bridge.js', amqp_url(vhost), QUEUE, traffic.url, in_flight, 2 * in_flight, *['account'] * is_ordered, *options])
+    prefetch = 2 * in_flight + (LANE_DEPTH if is_ordered else 0)
+    node = Program('Node.js', ['node', NODE / 'bridge.js', amqp_url(vhost), QUEUE, traffic.url, in_flight, prefetch, *['account'] * is_ordered, *options])
     node.hear(0, 'the start of its consumer')
     return node
 

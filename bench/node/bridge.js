@@ -30,7 +30,7 @@ function requestBody(content) {
 async function main(amqpUrl, queue, httpUrl, concurrency, prefetch, orderKey) {
   const { origin, pathname } = new URL(httpUrl);
   const pool = new Pool(origin, { connections: concurrency, pipelining: 1 });
-  const connection = await amqp.connect(amqpUrl);
+  const connection = await amqp.connect(amqpUrl, { noDelay: true }); // Celadon and librabbitmq set TCP_NODELAY too
   const channel = await connection.createChannel();
 
   async function post(message) {

@@ -8,7 +8,7 @@ const { randomUUID } = require('crypto');
 const amqp = require('amqplib');
 
 async function main(amqpUrl, queue) {
-  const connection = await amqp.connect(amqpUrl);
+  const connection = await amqp.connect(amqpUrl, { noDelay: true }); // Celadon and librabbitmq set TCP_NODELAY too
   const channel = await connection.createConfirmChannel();
   await channel.checkQueue(queue);
   channel.on('return', () => { throw new Error('a message has come back'); });
