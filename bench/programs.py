@@ -5,13 +5,14 @@ It also has the parts of tests/support found, so they are imported after it."""
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import re
 import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Optional
 
@@ -160,6 +161,26 @@ class Program:
 
     def cpu_us(self):
         return process.cpu_us(self.pid)
+
+    def list_processes(self) -> list[int]:
+        """The ids of the process and its children, such as jq or Celery's pool."""
+        children = ' '.join(path.read_text(encoding='ascii') for path in Path(f'/proc/{self.pid}/task').glob('*/children'))
+        return [self.pid, *map(int, children.split())]
+
+    def total_cpu_us(self) -> float:
+        return float(sum(map(process.cpu_us, self.list_processes())))
+
+    def check_running(self) -> None:
+        if process.wait_end(self._process, 0):
+            raise RuntimeError(f'{self.name} has ended unexpectedly\n{self._log.read_text()[-4000:]}')
+
+    @contextlib.contextmanager
+    def suspended(self) -> Iterator[None]:
+        process.suspend(self._process)
+        try:
+            yield
+        finally:
+            process.resume(self._process)
 
     def wake_ups(self):
         """How often its threads have gone to sleep."""

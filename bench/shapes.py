@@ -47,14 +47,15 @@ def make_webhook() -> dict[str, Any]:
     return {'message_id': ID, 'action': 'opened', 'change': change, 'repository': repository, 'sender': user}
 
 
-def make_order() -> dict[str, Any]:
-    """100 kB: a long array of small objects with short values."""
+def make_order(line_count: int = 854) -> dict[str, Any]:
+    """100 kB by default: a long array of small objects with short values."""
     lines = [{'sku': f'A-{number:05}', 'title': f'Article {number}', 'quantity': number % 9 + 1, 'price': 19.99, 'taxable': True, 'tags': ['sale', 'new']}
-             for number in range(854)]
+             for number in range(line_count)]
     return {'message_id': ID, 'created_at': TIME, 'lines': lines, 'customer': {'id': ID}}
 
 
 PATTERNS = {NOVA: json.dumps(make_notification()), WEBHOOK: json.dumps(make_webhook()), ORDER: json.dumps(make_order())}
+PAYLOADS = {'1kB': make_order(7), '5kB': json.loads(make_notification()['oslo.message']), '24kB': make_webhook(), '100kB': make_order()}  # of plain events
 
 
 def write_pattern(kind: str) -> Path:
