@@ -137,13 +137,28 @@ async def test_the_event_has_the_properties_and_the_decompressed_json_of_another
 @in_a_loop
 async def test_a_published_message_is_persistent_json_with_an_id_and_without_delivery_headers(bus):
     bus.bind_queue(QUEUE, 'shop', ['order.paid'], durable=True)
-    delivery = {'x-celadon-retry-attempt': 3, 'x-delivery-count': 14, 'x-celadon-reason': 'rejected', 'x-celadon-dead-at': '2026-01-01T00:00:00Z'}
+    delivery = {'x-celadon-retry-attempt': 3, 'x-delivery-count': 14, 'x-celadon-reason': 'rejected', 'x-celadon-dead-at': '2026-01-01T00:00:00Z',
+                'x-celadon-attempts': 3}
     async with aio.connect(bus.url()) as link:
         await link.publish('order.paid', {'order': 17}, exchange='shop', headers={'tenant': 'a', **delivery})
     message, = bus.take(QUEUE, 1)
     assert (message.body, message.headers) == (b'{"order": 17}', {'tenant': 'a'})
     assert (message.properties['delivery_mode'], message.properties['content_type']) == (2, 'application/json')
     assert uuid.UUID(message.properties['message_id'])
+
+
+@in_a_loop
+async def test_a_repeated_publish_to_a_missing_exchange_fails_no_other_publish_and_succeeds_once_the_exchange_exists(bus):
+    bus.bind_queue(QUEUE, 'shop', [QUEUE], durable=True)
+    exchanges = ['shop'] * 20 + ['missing'] + ['shop'] * 20
+    async with aio.connect(bus.url()) as link:
+        with pytest.raises(aio.MessageDeliveryFailure, match='missing'):
+            await link.publish(QUEUE, 1, exchange='missing')
+        errors = await asyncio.gather(*(link.publish(QUEUE, 1, exchange=exchange) for exchange in exchanges), return_exceptions=True)
+        assert [exchange for exchange, error in zip(exchanges, errors) if error] == ['missing']
+        bus.bind_queue(QUEUE, 'missing', [QUEUE], durable=True)
+        await link.publish(QUEUE, 1, exchange='missing')
+    assert len(bus.take(QUEUE)) == len(exchanges)
 
 
 @pytest.mark.long

@@ -42,7 +42,7 @@ def endless_backoff(monkeypatch):
 @pytest.fixture
 def without_collector(monkeypatch):
     """Only reference counts free an object, and pytest keeps no log record with its traceback."""
-    monkeypatch.setattr(logging.getLogger('celadon'), 'propagate', False)
+    monkeypatch.setattr(logging.getLogger('celadon'), 'handle', logging.Formatter().format)
     gc.disable()
     yield
     gc.enable()
@@ -249,6 +249,67 @@ async def test_a_message_that_cannot_be_decoded_is_a_dead_letter(bus):
     assert 'ZeroDivisionError' in letters[2].headers['x-celadon-error']
 
 
+# --- The log -----------------------------------------------------------------------------------
+
+@in_a_loop
+async def test_a_failure_is_an_error_once_a_minute_for_each_worker_and_exception_type(monkeypatch, caplog):
+    async def handle(event):
+        raise aio.Reject if event.payload == 'Reject' else type(event.payload, (Exception,), {})
+
+    async def log_errors(worker, queue, *kinds):
+        caplog.clear()
+        total = worker.stats().dead_lettered + len(kinds)
+        for kind in kinds:
+            await link.publish(queue, kind)
+        await until(lambda: worker.stats().dead_lettered == total)
+        errors = [record for record in caplog.records if record.levelno == logging.ERROR and 'NOTIFICATION-DEAD-LETTER' not in record.getMessage()]
+        assert all(record.getMessage().startswith(f'WORKER-HANDLER-FAILED queue {queue}: attempt 1 ') for record in errors)
+        return [record.exc_info[0].__name__ for record in errors]
+
+    def advance(seconds):
+        monkeypatch.setattr(orders, '_error_times', {kind: logged_at - seconds for kind, logged_at in orders._error_times.items()})
+
+    link = aio.connect('memory://errors')
+    async with link, link.worker(handle, queue='orders', max_attempts=1) as orders, link.worker(handle, queue='mails', max_attempts=1) as mails:
+        assert await log_errors(orders, 'orders', 'Bug', 'Reject', 'Outage', 'Bug') == ['Bug', 'Outage']
+        assert await log_errors(mails, 'mails', 'Bug') == ['Bug']
+        advance(30)
+        assert await log_errors(orders, 'orders', 'Bug') == []
+        advance(30)
+        assert await log_errors(orders, 'orders', 'Bug', 'Bug') == ['Bug']
+
+
+def test_sentry_gets_one_error_with_the_traceback_and_keeps_no_variable_of_the_handler():
+    pytest.importorskip('sentry_sdk')
+    done = run_program('''
+import asyncio, gc, weakref, sentry_sdk, celadon.aio
+class Transport(sentry_sdk.Transport):
+    def capture_event(self, event):
+        error, = event['exception']['values']
+        print(event['level'], event['logentry']['message'].split()[0], error['type'], error['stacktrace']['frames'][-1]['function'])
+    def capture_envelope(self, envelope):
+        if envelope.get_event():
+            self.capture_event(envelope.get_event())
+class Transaction:
+    pass
+transactions = weakref.WeakSet()
+async def book(event):
+    transactions.add(transaction := Transaction())
+    raise KeyError(event.payload)
+async def main():
+    async with celadon.aio.connect('memory://') as bus, bus.worker(book, queue='orders', retry_queue=False) as worker:
+        for order in range(3):
+            await bus.publish('orders', order)
+        while worker.stats().retried < 3:
+            await asyncio.sleep(0.01)
+        print(len(transactions))
+celadon._queue_worker.BACKOFF_S_MIN = 30
+sentry_sdk.init(transport=Transport(), auto_enabling_integrations=False)
+gc.disable()
+asyncio.run(main())''')
+    assert (done.returncode, done.stdout) == (0, 'error WORKER-HANDLER-FAILED KeyError book\n0\n'), done.stderr
+
+
 # --- Tasks -------------------------------------------------------------------------------------
 
 def create_late_task(loop, coroutine, **options):
@@ -388,6 +449,37 @@ async def test_a_handler_can_close_its_own_worker(bus):
     assert take_payloads(bus, POOL) == [2]
 
 
+def test_workers_with_a_task_and_a_stopped_each_begin_no_job_after_sigterm(bus):
+    """Each handler waits until both workers are stopping, which never happens if the workers stop one after another."""
+    done = run_program(f'''
+import asyncio, signal, celadon.aio
+begun, workers = [], []
+async def handle(event):
+    begun.append(event.payload)
+    while any(worker.stats().running for worker in workers):
+        await asyncio.sleep(0.01)
+async def run(worker):
+    async with worker:
+        await celadon.aio.stopped()
+async def publish_and_stop(bus):
+    while not all(worker.stats().running for worker in workers):
+        await asyncio.sleep(0.01)
+    for queue in 'orders', 'mails':
+        await bus.publish(queue, 1)
+        await bus.publish(queue, 2)
+    while len(begun) < 2:
+        await asyncio.sleep(0.01)
+    signal.raise_signal(signal.SIGTERM)
+async def main():
+    async with celadon.aio.connect({bus.url()!r}) as bus:
+        workers.extend(bus.worker(handle, queue=queue, concurrency=1, timeout={PATIENCE_S}) for queue in ('orders', 'mails'))
+        await asyncio.gather(*map(run, workers), publish_and_stop(bus))
+    print(begun)
+asyncio.run(main())''')
+    assert (done.returncode, done.stdout) == (0, '[1, 1]\n'), done.stderr
+    assert [[message.body for message in bus.take(queue)] for queue in ('orders', 'mails')] == [[b'2'], [b'2']]
+
+
 @pytest.mark.parametrize('is_replaced', [False, True], ids=['own handler', 'replaced handler'])
 def test_sigterm_ends_stopped_unless_the_signal_is_for_a_forked_child(is_replaced):
     """asyncio's socket for signals is read in order, so the callback of SIGUSR1 runs after any callback for the child's signal."""
@@ -468,7 +560,8 @@ def test_a_handler_must_be_a_function_without_yield():
 
 def test_a_wrong_argument_is_named():
     for name, values in {'pool': [None, ''], 'concurrency': [0], 'timeout': [None, 0, '5', float('nan'), float('inf')], 'topics': ['one', []],
-                         'queue': ['beside a pool'], 'declare': [False], 'retry_queue': ['orders.later']}.items():
+                         'queue': ['beside a pool'], 'declare': [False], 'retry_queue': ['orders.later'], 'keys': [['order.*']],
+                         'failure_pause': [None, -1, 10.1, '1', float('nan')], 'max_attempts': [0, -1, True, 2.5, '3'], 'quorum': ['no', None]}.items():
         for value in values:
             with pytest.raises((TypeError, ValueError), match=f'^{name}='):
                 aio.connect('memory://').worker(Handlers(), **{'pool': POOL, name: value})
