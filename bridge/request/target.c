@@ -16,7 +16,7 @@ enum {
         ANSWER_COPIES = 2,            /* for a caller: the reply, and that on its way to the bus */
         VERDICT_BYTES = 1024 * 1024,  /* of a response whose body decides the verdict */
         RESULT_BYTES = 4096,          /* more for each event of a batch: error details are long */
-        RENEWAL_PAUSE_MS = 60 * 1000, /* after a new token did not cure a 403 */
+        RENEWAL_PAUSE_MS = 60 * 1000, /* after a new token did not cure a 401 or 403 */
 };
 
 struct bridge_target {
@@ -24,7 +24,7 @@ struct bridge_target {
         bridge_connector connector;
         bridge_token_cache tokens; /* unless auth is NONE */
         size_t answer_bytes_max;
-        cel_time renews_from; /* until then a 403 does not renew the token */
+        cel_time renews_from; /* until then only the verdict AUTH renews the token */
 };
 
 static bool has_auth(const bridge_target *target)
@@ -166,14 +166,18 @@ static int send_with(cel_ctx *ctx, const sending *s, const bridge_token *token)
 }
 
 /* Should this response renew the token? Some APIs return 403 for an expired token, but a 403 may also be about the event. So 403s renew the
- * token once a minute at most, unless the renewal helps. Requests that carried a token which is being replaced anyway cost no fetch. */
+ * token once a minute at most, unless the renewal helps. Requests that carried a token which is being replaced anyway cost no fetch.
+ *
+ * A 401 is treated like a 403 if a profile or `4xx` has changed its verdict. An entry for 401 itself turns the renewal off. */
 static bool needs_renewal(cel_ctx *ctx, bridge_target *target, const bridge_token *token, int status)
 {
+        const bridge_verdict_config *verdicts = &target->route->verdicts;
+        bool may_be_revoked = status == 403 || (status == 401 && !bridge_status_has_own_rule(verdicts, 401));
         cel_time now = cel_ctx_now(ctx);
 
-        if (bridge_verdict_of_status(&target->route->verdicts, status).class == BRIDGE_AUTH)
+        if (bridge_verdict_of_status(verdicts, status).class == BRIDGE_AUTH)
                 return true;
-        if (status != 403 || !has_issuer(target))
+        if (!may_be_revoked || !has_issuer(target))
                 return false;
         if (token == target->tokens.refused || token != target->tokens.place->token)
                 return true;

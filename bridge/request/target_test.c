@@ -140,6 +140,39 @@ TEST(a_403_renews_the_token_each_time_that_this_helps)
         world_fini(&w);
 }
 
+TEST(a_401_renews_the_token_under_every_profile)
+{
+        for (const char *const *profile = bridge_profiles; *profile; profile++) {
+                world w;
+
+                world_init(&w, &oauth2);
+                w.config.verdicts.profile = (char *)*profile;
+                w.good = "Authorization: Bearer t2\r\n";
+                CHECK_INT(send_now(&w), 0);
+                CHECK_INT(w.status, 200);
+                world_fini(&w);
+        }
+}
+
+TEST(lasting_401s_cost_one_renewal_with_a_rule_for_4xx_and_none_with_a_rule_for_401)
+{
+        bridge_status_rule rules[] = {{400, 499, BRIDGE_RETRY}, {401, 401, BRIDGE_RETRY}};
+
+        for (size_t rules_n = 1; rules_n <= 2; rules_n++) {
+                world w;
+
+                world_init(&w, &oauth2);
+                w.config.verdicts = (bridge_verdict_config){.rules = rules, .rules_n = rules_n};
+                w.good = "nothing";
+                for (int i = 0; i < 4; i++) {
+                        CHECK_INT(send_now(&w), 0);
+                        fixture_advance_ms(&w.f, 15 * 1000);
+                }
+                CHECK_INT(w.tokens, rules_n == 1 ? 2 : 1);
+                world_fini(&w);
+        }
+}
+
 TEST(forbidden_events_cost_one_token_a_minute)
 {
         world w;

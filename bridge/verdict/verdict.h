@@ -35,7 +35,7 @@ typedef struct bridge_verdict {
         bool said;             /* it is what the API says in words, see said.h */
         bool ambiguous;        /* the request may have been acted on, and nobody knows */
         bool for_good;         /* a ROUTE that no time heals: an operator must */
-        bool is_accepted_4xx; /* `status` has made 401 to 499 an OK, which may hold for only one event of a batch */
+        bool is_accepted_4xx; /* `status` has made a 4xx other than 400 and 429 an OK, which may hold for only one event of a batch */
         const char *why; /* static */
 } bridge_verdict;
 
@@ -76,6 +76,9 @@ bool bridge_verdict_is_timeout(const bridge_verdict *verdict);
 
 /* Is it one by default, whatever a route has chosen? */
 bool bridge_status_is_throttle(int status);
+
+/* Does the route's `status` have an entry for exactly this code? A range such as 4xx does not count. */
+bool bridge_status_has_own_rule(const bridge_verdict_config *config, int status);
 
 bridge_verdict bridge_verdict_of_status(const bridge_verdict_config *config, int status);
 
