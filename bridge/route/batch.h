@@ -31,7 +31,7 @@ bridge_batcher *bridge_batcher_free(bridge_batcher *batcher);
 /* One attempt at an event, in a batch: like one of its own.
  * Waits:  for the batch to be full or over its time, and for its requests: `linger` and twice `timeout` at most.
  * Errors: CEL_ECANCELED, also if the event was lost before it was sent: see bridge_order_is_lost(). CEL_EAGAIN: no attempt was made,
- *         because too many batches continue a split. */
+ *         because a pause has ended a split, or too many batches continue a split. */
 int bridge_batch_attempt(cel_ctx *ctx, bridge_delivery *d, bridge_outcome *ret_outcome);
 
 /* Does this OK verdict split a batch of the route, instead of acknowledging the batch? False for a route without `batch`. */

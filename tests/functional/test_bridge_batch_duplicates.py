@@ -53,3 +53,48 @@ def test_the_events_of_a_long_split_are_parked_at_hold_max_and_return(bus, api, 
     api.respond = respond_slowly_at_first
     assert deliver_one_batch(bus, api, start_bridge, '2s', concurrency=len(ORDERS), hold_max='0s').times_parked() > 0
     assert database.stored == set(ORDERS)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('interruption', ['pause', 'reload', 'stop'])
+def test_an_interrupted_wait_for_a_429_loses_and_reorders_no_event(bus, api, start_bridge, interruption):
+    def respond(request):
+        numbers = [event['number'] for event in json.loads(request.body)]
+        if is_limited and len(numbers) == 2:
+            return 429
+        if duplicate in numbers:
+            return 409
+        stored.extend(numbers)
+        return 201
+
+    def config(timeout):
+        route = {'name': 'orders', 'from': {'queue': 'orders'}, 'to': {'url': api.url, 'timeout': timeout}, 'status': {409: 'ok'},
+                 'batch': {'count': keys, 'linger': '1s'}, 'order': 'key', 'order_key': '{json:/key}'}
+        return bridge_config(bus.url(), route, admin={'listen': '127.0.0.1:0'}, drain='5m')
+
+    def publish(numbers):
+        bus.publish(*(json.dumps({'number': number, 'key': number % keys}) for number in numbers))
+
+    keys, duplicate, is_limited, stored = 8, 6, True, []
+    api.respond = respond
+    bus.bind_queue('orders', durable=True)
+    publish(range(16))
+    bridge = start_bridge(config('5m')).ready()
+    assert 'split' in bridge.wait_log('BRIDGE-ROUTE-LIMITED').text
+    publish(range(16, 24))
+    if interruption == 'pause':
+        admin = Admin(bridge)
+        admin.post('/routes/orders/pause')
+        poll(lambda: admin.route('orders')['delivered'] == 4, 'the acknowledgement of the first half')
+        assert b'"number": 6' not in api.requests.items()[-1].body
+        admin.post('/routes/orders/resume')
+    elif interruption == 'reload':
+        bridge.reload(config('4m'))
+    else:
+        assert bridge.drain() == 0
+        bridge = start_bridge(config('5m')).ready()
+    is_limited = False
+    poll(lambda: len(stored) >= 23, 'all new events')
+    assert bridge.drain() == 0 and not any(queue.ready for queue in bus.queues().values())
+    for key in range(keys):
+        assert [number for number in stored if number % keys == key] == [number for number in range(key, 24, keys) if number != duplicate]
