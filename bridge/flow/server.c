@@ -16,7 +16,10 @@ int bridge_server_get(bridge_names *servers, const char *url, const bridge_conne
         char name[NAME_BYTES_MAX] = "";
 
         if (*url != '/') {
-                bridge_name_origin(url, name, sizeof(name));
+                if (strstr(url, "://"))
+                        bridge_name_origin(url, name, sizeof(name));
+                else /* a configuration without its secrets: the first placeholder stands for the server */
+                        snprintf(name, sizeof(name), "%.*s", (int)strcspn(url, "}"), url);
                 size_t n = strlen(name);
                 snprintf(name + n, sizeof(name) - n, "%s%s%s%s", as ? " as " : "", as ? as : "",
                          via ? " via " : "", via ? via : "");

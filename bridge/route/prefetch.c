@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/prefetch.h"
 
+#include "bridge/api/secret.h"
 #include "bridge/config/capacity.h"
 #include "bridge/config/config_source.h"
 #include "bridge/config/transport_url.h"
@@ -118,6 +119,21 @@ static int visit_route(const bridge_route *route, bridge_ordered_queue_fn *fn, v
         return r;
 }
 
+/* The configuration may have been loaded without its secrets. Different secrets can name one server, so read them where possible. */
+static int find_server(bridge_names *servers, const bridge_target_config *to, bridge_server **ret_server)
+{
+        const char *written = to->written_url ? to->written_url : to->url;
+        char why[BRIDGE_SECRET_WHY_BYTES], *url = NULL;
+
+        if (*written != '{')
+                return bridge_server_get(servers, to->url, &to->connect, ret_server);
+        bool is_read = bridge_api_url_read(written, &url, why, sizeof(why)) >= 0;
+        int r = bridge_server_get(servers, is_read ? url : written, &to->connect, ret_server);
+
+        bridge_transport_url_free(url);
+        return r;
+}
+
 int bridge_each_ordered_queue(const bridge_config *config, bridge_ordered_queue_fn *fn, void *arg)
 {
         if (config->routes_n == 0)
@@ -133,8 +149,7 @@ int bridge_each_ordered_queue(const bridge_config *config, bridge_ordered_queue_
                 bridge_route *route = &routes[i];
 
                 route->config = config->routes[i];
-                r = bridge_server_get(&servers, route->config->to.url, &route->config->to.connect,
-                                      &route->server);
+                r = find_server(&servers, &route->config->to, &route->server);
                 if (r == 0) {
                         route->neighbour = route->server->routes;
                         route->server->routes = route;

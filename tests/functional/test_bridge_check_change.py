@@ -44,3 +44,21 @@ def test_the_replaced_file_must_be_valid_but_needs_no_secrets(tmp_path):
     invalid = compare(tmp_path, config('unknown: 1'), config(STRICT))
     assert invalid.returncode == 78 and 'old.yaml:3' in invalid.stdout + invalid.stderr
     assert compare(tmp_path, config(STRICT, url=f'rabbit://user:{{file:{tmp_path}/deleted}}@h/'), config(STRICT)).returncode == 0
+
+
+def with_apis(*urls):
+    """Ordered routes whose prefetch counts depend on how many routes share a server."""
+    return config(*[f'{ORDERED}, {SHARED_RATE}'] * len(urls)).replace('http://127.0.0.1/', '%s') % urls
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize('old_urls, changes', [
+    (('{env:HOOK}/a', 'http://127.0.0.1/b'), []),
+    (('{env:HOOK}/a', '{file:/deleted}'), ['30 to 14'] * 2),
+    (('{file:/deleted}/a', '{file:/deleted}/{json:/id}'), []),
+], ids=['unchanged', 'two_servers', 'one_deleted_secret'])
+def test_the_url_of_an_api_may_begin_with_a_secret(tmp_path, monkeypatch, old_urls, changes):
+    monkeypatch.setenv('HOOK', 'http://127.0.0.1')
+    done = compare(tmp_path, with_apis(*old_urls), with_apis('{env:HOOK}/a', 'http://127.0.0.1/b'))
+    assert re.findall(r'from (\d+ to \d+)', done.stdout) == changes, done
+    assert done.returncode == (78 if changes else 0), done
