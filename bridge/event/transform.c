@@ -212,21 +212,38 @@ static bool has_body(const bridge_new_value *v)
         return has;
 }
 
-/* Would an event that was to be JSON, and cannot be read, be replaced by what `set` writes? An alert may be, for the dead letter that it
- * tells of has the event. */
+/* Does the content of a body that is not JSON survive `set`? The content of an alert survives in its dead letter. */
+static bool keeps_text(const bridge_transform *t, const cel_notification *n)
+{
+        cel_auto_free char *alert = NULL;
+
+        for (size_t i = 0; i < t->set_n; i++)
+                if (has_body(&t->set[i].value))
+                        return true;
+        return cel_headers_get_str(n->raw->headers, BRIDGE_DEAD_ROUTE, &alert) != CEL_ENOTFOUND;
+}
+
+/* Would an event that was to be JSON, and cannot be read, be replaced by what `set` writes? */
 static bool loses_event(const bridge_transform *t, const bridge_event *event)
 {
         const cel_notification *n = event->notification;
         const char *end = n->body + n->body_bytes, *first = cel__json_skip_space(n->body, end);
-        cel_auto_free char *alert = NULL;
 
         if (n->body && (first == end || (*first != '{' && *first != '[')) &&
             (n->body_bytes == 0 || !bridge_is_json_type(n->raw->content_type)))
                 return false;
-        for (size_t i = 0; i < t->set_n; i++)
-                if (has_body(&t->set[i].value))
-                        return false;
-        return cel_headers_get_str(n->raw->headers, BRIDGE_DEAD_ROUTE, &alert) == CEL_ENOTFOUND;
+        return !keeps_text(t, n);
+}
+
+bool bridge_transform_has_replaced_text(const bridge_transform *t, const bridge_event *event)
+{
+        const cel_notification *n = event->notification;
+
+        if (t->set_n == 0 || bridge_event_is_json(event) || !n->body)
+                return false;
+        const char *end = n->body + n->body_bytes;
+
+        return cel__json_skip_space(n->body, end) != end && !keeps_text(t, n);
 }
 
 int bridge_transform_write(const bridge_transform *t, const bridge_event *event,

@@ -3,6 +3,7 @@
 
 InfluxDB, VictoriaMetrics, Caddy and graphql-core are real. The other APIs are played from their documented responses."""
 
+import base64
 import contextlib
 import csv
 import gzip
@@ -134,14 +135,34 @@ def test_jq_dead_letters_an_event_instead_of_replacing_its_bytes(api, deliver):
     assert [json.loads(request.body) for request in api.requests.items()] == [{'a': '\ufffd'}]
 
 
-@pytest.mark.parametrize('program', ['.id | fromjson', '.id | tonumber', '.id'])
-def test_check_warns_exactly_if_jq_rounds_a_quoted_integer(api, deliver, tmp_path, program):
+@pytest.mark.parametrize('program', [
+    '.id | @base64', '.quoted | fromjson', '.quoted | tonumber', r'"order \(.id)" | @uri', r'@uri "id=\(.id)"',
+    '[.id] | [@csv, @tsv, @sh, @html, @json, @text]', '[.id, ("YQ==" | @base64d)]', '.quoted'])
+def test_check_warns_exactly_if_jq_rounds_an_integer(api, deliver, tmp_path, program):
     route = {'name': 'jobs', 'from': {'queue': 'jobs'}, 'to': {'url': api.url, 'transform': {'jq': program}}}
     (tmp_path / 'check.yaml').write_text(bridge_config('memory://', route))
     checked = run_program('bridge', 'check', str(tmp_path / 'check.yaml'))
-    assert deliver(route, {'id': '9007199254740993'}) == []
+    assert deliver(route, {'quoted': str(2**53 + 1)} if 'quoted' in program else {'id': 2**53 + 1}) == []
     sent, = api.requests.items()
-    assert ('round integers' in checked.stdout + checked.stderr) == (b'9007199254740993' not in sent.body)
+    rounded = str(2**53).encode()
+    assert ('round integers' in checked.stdout + checked.stderr) == (rounded in sent.body or base64.b64encode(rounded) in sent.body)
+
+
+def test_set_warns_once_of_replaced_text_bodies_and_both_remedies_work(bus, api, start_bridge):
+    xml, source = b'<order>17</order>', {'set': {'/source': 'shop'}}
+    cases = {'replaced': (source, [xml, xml]), 'no-text': (source, [b'', b' \n', b'{}']),
+             'wrapped': ({'set': {'/text': '{body}'}}, [xml]), 'guarded': (source | {'drop': ['/unused']}, [xml, b'{}'])}
+    routes = [{'name': name, 'from': {'queue': name}, 'to': {'url': api.url, 'transform': transform}} for name, (transform, _) in cases.items()]
+    for name, (_, bodies) in cases.items():
+        bus.publish(*bodies, exchange='', key=name, properties={'content_type': 'text/plain'})
+    bridge = start_bridge(bridge_config(bus.url(), *routes), services=False).ready()
+    sent = [json.loads(request.body) for request in api.requests.wait_for(7)]
+    bridge.wait_log('BRIDGE-DEAD-LETTER')
+    assert bridge.drain() == 0
+    assert sent.count({'source': 'shop'}) == 6 and {'text': xml.decode()} in sent
+    assert [letter.body for letter in bus.take('celadon.dead.guarded')] == [xml]
+    warning, = bridge.lines('BRIDGE-BODY-REPLACED')
+    assert all(part in warning.text for part in ('route=replaced', '{body}', 'drop: [/unused]'))
 
 
 def test_a_body_is_compressed_once_for_all_attempts(bus, api, deliver):
