@@ -209,7 +209,8 @@ TEST(a_text_that_would_be_too_long_is_refused)
         memset(text, 'x', BRIDGE_TEMPLATE_BYTES_MAX);
         check_render(&w, BRIDGE_TEMPLATE_TEXT, text, text);
         strcpy(text + BRIDGE_TEMPLATE_BYTES_MAX, "{key}");
-        check_render(&w, BRIDGE_TEMPLATE_TEXT, text, "!{key} has a value that is too long (fixed limit)");
+        check_render(&w, BRIDGE_TEMPLATE_TEXT, text,
+                     "!{key} makes the template's result longer than 8192 bytes (fixed limit)");
         world_fini(&w);
 }
 

@@ -127,11 +127,11 @@ def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path
     assert value(metrics, 'self_limit', route='down', limit='probe', unit=probe['unit'], cause=probe['cause'], key='breaker.open') == 600
     assert value(metrics, 'keys_in_trouble', route='tenants') == shown['keys_in_trouble_count'] == 1 and 'onerror' not in str(metrics)
 
-    limit = 'probe, 600 seconds between probes: the circuit breaker is open (setting: breaker.open)'
+    limit = '600 seconds between probes: the circuit breaker is open (setting: breaker.open)'
     top = run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
-    assert f'down: limit {limit}' in top and f'tenants: isolation keys in trouble (1): "{HOSTILE} [2J"' in top and '\x1b' not in top
+    assert f'down: limit probe, {limit}' in top and f'tenants: isolation keys in trouble (1): "{HOSTILE} [2J"' in top and '\x1b' not in top
     browser.open(f'{admin.address}/')
-    browser.wait_for(f'Limit {limit}', f'Isolation keys in trouble (1): "{HOSTILE}')
+    browser.wait_for(f'Checking whether the API has recovered, {limit}', f'Isolation keys in trouble (1): "{HOSTILE}')
     assert browser.run('return document.title') == 'Celadon bridge'
 
 
