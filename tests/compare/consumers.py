@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The processes that a scenario measures, and the API of the bridges. Both report each delivery to an account."""
 
+import json
 import os
 import subprocess
 import threading
@@ -15,6 +16,8 @@ class Api(FaultServer):
         self.rejected = set()  # ids of the events that get HTTP 400
         self.failing = set()  # ids of the events whose first request gets HTTP 500
         self.fails = lambda: False  # decides for each request whether the request gets HTTP 500
+        self.duplicates = set()  # ids of the events that the API has already; a request with such an event gets HTTP 409
+        self.throttles = lambda: False  # decides for each request whether the request gets HTTP 429
         self._accounts = accounts
         self._allowed = {}  # by account: the number of further responses
         self._changed = threading.Condition()
@@ -29,19 +32,29 @@ class Api(FaultServer):
     def held(self):
         return sum(request.status is None for request in self.requests.items())
 
+    def _choose_status(self, ids):
+        if self.throttles():
+            return 429
+        for status, affected in (400, self.rejected), (409, self.duplicates), (500, self.failing):
+            if affected.intersection(ids):
+                return status
+        return 500 if self.fails() else 200
+
     def _respond(self, visit):
         while True:
             request = visit.read()
+            ids = [event['message_id'] for event in json.loads(request.body)] if request.key.startswith('batch-') else [request.key]
             request.body = b''  # the server keeps all requests
             account = self._accounts[request.path.split('/')[1]]
             with self._changed:
                 self._changed.wait_for(lambda: self._allowed.get(account))
                 self._allowed[account] -= 1
-                status = 400 if request.key in self.rejected else 500 if request.key in self.failing or self.fails() else 200
-                self.failing.discard(request.key)
-                if status == 200:
-                    account.record_delivery(request.key)
-            visit.answer(request, status)
+                status = self._choose_status(ids)
+                self.failing.difference_update(ids)
+                if status == 200 or (status == 409 and len(ids) == 1):
+                    for event_id in ids:
+                        account.record_delivery(event_id)
+            visit.answer(request, status, 'Retry-After: 1\r\n' if status == 429 else '')
 
 
 class MeasuredBridge(Bridge):

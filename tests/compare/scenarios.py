@@ -10,6 +10,7 @@ import random
 import statistics
 import threading
 import time
+from collections import Counter
 
 from parts import Admin, FaultServer, poll, value
 from parts.ledger import Casts
@@ -87,6 +88,26 @@ def overloaded_api(trial):
         return is_used
 
     deliver_with_default_retries(trial, 3000, is_overloaded)
+
+
+@scenario
+def rate_limited_split(trial):
+    """16 duplicates split a batch, 64 new events follow, and the API returns 429 beyond four requests per second"""
+    requests_by_second = Counter()
+
+    def is_over_limit():
+        second = int(time.monotonic())
+        requests_by_second[second] += 1
+        return requests_by_second[second] > 4
+
+    orders = trial.account('orders')
+    trial.api.duplicates.update(trial.publish(orders, texts(1) * 80)[:16])
+    trial.api.throttles = is_over_limit
+    route = trial.route(orders, batch={'count': 16}, status={409: 'ok'})
+    route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
+    config = trial.config(route)
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
 
 
 def fill_shared_source(trial):
