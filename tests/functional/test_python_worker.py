@@ -68,6 +68,9 @@ async def raise_in_a_group(*errors):
     async def fail(error):
         raise error
 
+    if sys.version_info < (3, 11):  # anyio's task groups raise the class of this package
+        from exceptiongroup import ExceptionGroup
+        raise ExceptionGroup('', await asyncio.gather(*(error if asyncio.iscoroutine(error) else fail(error) for error in errors), return_exceptions=True))
     async with asyncio.TaskGroup() as tasks:
         for error in errors:
             tasks.create_task(error if asyncio.iscoroutine(error) else fail(error))
@@ -239,8 +242,8 @@ async def test_a_message_that_cannot_be_decoded_is_a_dead_letter(bus):
     async def handle(event):
         handled.append(event.payload)
 
-    handled = []
-    bodies = [b'not JSON', *(b'{"event_type": "a", "priority": "INFO", "payload": %s}' % payload for payload in (b'9' * 5000, b'0', b'5'))]
+    handled, too_long = [], b'9' * 5000 if hasattr(sys, 'get_int_max_str_digits') else b'null'  # Python 3.9.2 has no limit for numbers
+    bodies = [b'not JSON', *(b'{"event_type": "a", "priority": "INFO", "payload": %s}' % payload for payload in (too_long, b'0', b'5'))]
     async with working(bus, handle, concurrency=1, serializer=Serializer()):
         bus.publish(*bodies, exchange='openstack')
         await until(lambda: handled)
