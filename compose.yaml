@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # RabbitMQ, the bridge and a small API, for trying Celadon. The password is public, so ports are published on this host only.
 #
-#     docker compose up
-#     curl --retry 20 -H 'Content-Type: application/json' -d '{"order": 17}' http://127.0.0.1:8090/orders
+#     docker compose up --build --wait
+#     curl -H 'Content-Type: application/json' -d '{"order": 17}' http://127.0.0.1:8090/orders
+#     docker compose logs api
 #
-# The API's log then shows the order. The bridge's status page is http://127.0.0.1:9180/.
+# The API's log shows the order. The bridge's status page is http://127.0.0.1:9180/.
+# docs/operations/containers.md shows how to deliver to an API on your own machine.
 services:
   rabbitmq:
     image: rabbitmq:4
@@ -25,7 +27,7 @@ services:
     volumes: ["./examples/compose:/etc/celadon:ro,z"]
     ports: ["127.0.0.1:8090:8090", "127.0.0.1:9180:9180"]
     stop_grace_period: 40s # longer than `drain`
-    healthcheck:
+    healthcheck: # for --wait
       test: [CMD, celadon, top, --ready]
       interval: 5s
       start_period: 2m

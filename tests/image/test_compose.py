@@ -47,6 +47,13 @@ def test_compose_accepts_the_file_and_the_bridge_names_its_services():
     assert yaml.safe_load((ROOT / 'compose.yaml').read_text())['services']['bridge']['ports'] == [f'127.0.0.1:{port}:{port}' for port in ports]
 
 
+def test_the_override_adds_only_the_name_of_the_host():
+    compose = 'docker-compose', '--file', 'compose.yaml'
+    merged = yaml.safe_load(output(*compose, '--file', EXAMPLE / 'host-api.yaml', 'config'))
+    assert re.search(r'host\.docker\.internal\W+host-gateway', str(merged['services']['bridge'].pop('extra_hosts')))
+    assert merged == yaml.safe_load(output(*compose, 'config'))
+
+
 def test_the_curl_of_compose_yaml_reaches_the_api_through_the_image(built, bus):
     port, api_port, admin_port = (process.free_port() for _ in range(3))
     config = (EXAMPLE / 'bridge.yaml').read_text()
