@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Programs outside of the tree are built against what `make install` puts in place."""
+"""Programs outside of the tree are built against what `make install` puts in place, and pip builds with or without that library."""
 import os
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from parts import process
+from parts import bridge_config, process, route
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build'))
@@ -142,6 +143,24 @@ def test_oslo_messaging_finds_the_driver(installed, library):
     assert Path(found.strip()).parent == package.parent
 
 
+def make_sdist(folder):
+    run('env', f'--chdir={ROOT}', '/usr/bin/python3', 'setup.py', '--quiet', 'sdist', f'--dist-dir={folder}')
+    sdist, = folder.glob('*.tar.gz')
+    return sdist
+
+
+def make_venv(folder):
+    """Returns the environment's interpreter, which sees the system's pip and oslo.messaging."""
+    run('/usr/bin/python3', '-m', 'venv', '--without-pip', '--system-site-packages', folder / 'venv')
+    return folder / 'venv/bin/python'
+
+
+def write_file(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    path.chmod(0o755)
+
+
 @pytest.mark.parametrize('source', ['checkout', 'git', 'sdist'])
 def test_pip_installs_the_driver(installed, library, tmp_path, source):
     where = str(ROOT)
@@ -152,25 +171,75 @@ def test_pip_installs_the_driver(installed, library, tmp_path, source):
         run(*git, 'commit', '--quiet', '--message=all that pip needs')
         where = f'git+file://{tmp_path}/repository'
     if source == 'sdist':
-        run('env', f'--chdir={ROOT}', '/usr/bin/python3', 'setup.py', '--quiet', 'sdist', f'--dist-dir={tmp_path}', **library)
-        where, = tmp_path.glob('*.tar.gz')
-    run('/usr/bin/python3', '-m', 'venv', '--without-pip', '--system-site-packages', tmp_path / 'venv')
-    python = tmp_path / 'venv/bin/python'
+        where = make_sdist(tmp_path)
+    python = make_venv(tmp_path)
     run(python, '-m', 'pip', 'install', '--quiet', '--no-build-isolation', '--no-index', '--no-deps', where, CFLAGS='-O0', **library)
 
     found = Path(run(python, ROOT / 'tests/support/call_itself.py', PYTHONPATH='', **library).strip())
     assert found.is_relative_to(tmp_path)
+    assert 'libceladon.so.1' in run('readelf', '-d', found.with_name('_core.abi3.so'))
+    assert not python.with_name('celadon').exists()
     package, = installed[0].rglob('celadon/oslo.py')
     assert {path.name for path in found.parent.glob('*.*')} == {path.name for path in package.parent.glob('*.*')}
 
 
-def test_pip_says_what_is_missing(tmp_path):
-    done = subprocess.run(['/usr/bin/python3', 'setup.py', '--version'], cwd=ROOT, env=os.environ | {'PKG_CONFIG_LIBDIR': str(tmp_path), 'PKG_CONFIG_PATH': ''},
-                          capture_output=True, text=True, check=False)
-    assert done.returncode == 1 and done.stderr.startswith('celadon: libceladon is needed')
+@pytest.mark.long
+def test_with_an_older_library_pip_builds_the_library_and_the_programs(tmp_path):
+    older = tmp_path / 'older'
+    write_file(older / 'celadon.pc', f'Name: celadon\nDescription:\nVersion: 0.9.0\nCflags: -I{older}\nLibs: -L{older} -lceladon\n')
+    write_file(older / 'celadon/celadon.h', '#error the header of an older release')
+    write_file(older / 'libceladon.so', 'the library of an older release')
+    python = make_venv(tmp_path)
+    run(python, '-m', 'pip', 'install', '--no-index', '--no-cache-dir', '--find-links=/usr/share/python-wheels', make_sdist(tmp_path),
+        PKG_CONFIG_PATH=str(older), CFLAGS=f'-O0 -I{older}', LDFLAGS=f'-L{older}', CCACHE_DISABLE='1')  # pip's random folders defeat ccache
+
+    module = Path(run(python, ROOT / 'tests/support/call_itself.py', PYTHONPATH='').strip()).with_name('_core.abi3.so')
+    assert module.is_relative_to(tmp_path)
+    dynamic = run('readelf', '-d', module)
+    assert 'libsqlite3.so' in dynamic and 'libssl.so' in dynamic and not re.search('libceladon|RUNPATH|RPATH', dynamic)
+    assert run('nm', '-D', '--defined-only', '--just-symbols', module).split() == ['PyInit__core']
+    config = tmp_path / 'bridge.yaml'
+    config.write_text(bridge_config('memory://', route('http://127.0.0.1/', to={'url': 'http://127.0.0.1/', 'transform': {'jq': '.payload'}})))
+    run('setsid', '--wait', python.with_name('celadon'), 'bridge', '--check', config)  # celadon-jq has 10 s to start, so restore the CPU priority
+
+    assert programs_to_install(python) == ['celadon', 'celadon-jq']  # an upgrade replaces pip's own programs
+    run(python, '-m', 'pip', 'uninstall', '--yes', 'celadon')
+    assert list(tmp_path.glob('venv/**/celadon*')) == []
+
+
+def programs_to_install(python, **env):
+    return run(python, '-B', '-c', 'import setup; print(*setup.programs_to_install())', PYTHONPATH=str(ROOT), **env).split()
+
+
+@pytest.mark.parametrize('in_venv, existing, expected', [(True, 'venv/bin/celadon', []), (True, 'prefix/bin/celadon', ['celadon', 'celadon-jq']),
+                                                         (False, 'prefix/bin/celadon-jq', []), (False, '.local/bin/celadon', [])])
+def test_pip_omits_the_programs_if_it_could_overwrite_those_of_make_install(tmp_path, in_venv, existing, expected):
+    python = make_venv(tmp_path) if in_venv else '/usr/bin/python3'
+    write_file(tmp_path / existing, 'an older release')
+    assert programs_to_install(python, HOME=str(tmp_path), PATH=str(tmp_path / 'prefix/bin')) == expected
+
+
+def error_of_build_without_meson(path):
+    done = subprocess.run(['/usr/bin/python3', 'setup.py', 'build_ext'], cwd=ROOT, env={'PATH': path}, capture_output=True, text=True, check=False)
+    assert done.returncode == 1 and 'Traceback' not in done.stderr
+    return done.stderr
+
+
+def test_pip_prints_one_line_that_installs_the_missing_packages_and_does_not_call_apt(tmp_path):
+    write_file(tmp_path / 'dpkg-query', '#!/bin/sh\n/usr/bin/dpkg-query "$@" | /bin/sed -E "s/(meson|libjq-dev|valgrind)=installed//g"')
+    (tmp_path / 'dpkg').symlink_to(shutil.which('dpkg'))
+    for name in 'apt-get', 'apt-cache', 'sudo':
+        write_file(tmp_path / name, f'#!/bin/sh\n>{tmp_path}/called')
+    line = error_of_build_without_meson(tmp_path).splitlines()[-1].replace('sudo ', '')
+    assert line == 'apt-get update && apt-get satisfy --yes --no-install-recommends meson libjq-dev'
+    assert not (tmp_path / 'called').exists()
+
+
+def test_without_apt_pip_names_the_missing_programs_and_libraries(tmp_path):
+    assert {'  program meson', '  library jansson'} <= set(error_of_build_without_meson(tmp_path).splitlines())
 
 
 def test_pip_says_that_free_threaded_python_is_not_supported():
-    program = 'import runpy, setuptools, sysconfig; sysconfig.get_config_vars()["Py_GIL_DISABLED"] = 1; runpy.run_path("setup.py")'
+    program = 'import runpy, setuptools, sysconfig; sysconfig.get_config_vars()["Py_GIL_DISABLED"] = 1; runpy.run_path("setup.py", run_name="__main__")'
     done = subprocess.run(['/usr/bin/python3', '-c', program, '--version'], cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 1 and done.stderr.startswith('celadon: free-threaded Python')
