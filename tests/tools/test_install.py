@@ -101,7 +101,8 @@ def test_the_sources_of_the_tutorial_are_installed(installed):
 def test_every_link_of_the_installed_manual_and_alert_rules_has_a_target(installed):
     manual, = installed[0].rglob('doc/celadon/manual')
     alerts, = installed[0].rglob('alerts.yaml')
-    targets = [page.parent / target for page in manual.rglob('*.md') for target in re.findall(r'\]\(([^)\s#:]+)[#)]', page.read_text())]
+    prose = {page: re.sub(r'(?ms)^```.*?^```$', '', page.read_text()) for page in manual.rglob('*.md')}
+    targets = [page.parent / target for page, text in prose.items() for target in re.findall(r'\]\(([^)\s#:]+)[#)]', text)]
     targets += [manual / page for page in re.findall(r'/manual/(.*)#', alerts.read_text())]
     assert len(targets) > 100 and [target for target in targets if not target.exists()] == []
 
