@@ -2,7 +2,6 @@
 """One `pip install` on a Debian that has only Python, git and curl, and that cannot see the checkout.
 
 pip isolates its builds as usual, but gets setuptools from Debian's wheels instead of an index."""
-import contextlib
 import os
 import re
 import shlex
@@ -17,7 +16,7 @@ from parts.example import Example
 
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / 'README.md').read_text()
-PIP_INSTALL = 'pip install --no-index --find-links /usr/share/python-wheels'
+PIP_INSTALL = 'pip install --no-cache-dir --no-index --find-links /usr/share/python-wheels'
 if 'CFLAGS' in os.environ:  # -O0 shortens the builds
     PIP_INSTALL = f'CFLAGS={shlex.quote(os.environ["CFLAGS"])} {PIP_INSTALL}'
 GIT_URL = 'git+file:///srv/celadon'
@@ -77,12 +76,11 @@ def run_readme_example(debian, activate, transport, script):
         config = re.sub(r'.*name: shop.*\n', '', config)
     (debian.home / 'bridge.yaml').write_text(config)
     (debian.home / script).write_text(re.sub(r"rabbit://[^']+", transport, source.replace('8080', str(api_port))))
-    with contextlib.ExitStack() as stack:
-        consumer, _ = (stack.enter_context(Example(*debian.command(f'{activate} && exec {line} >&2')))
-                       for line in (f'python3 -u {script}', 'celadon bridge bridge.yaml'))
+    with Example(*debian.command(f'{activate} && exec celadon bridge bridge.yaml')):
         poll(lambda: subprocess.call(debian.command(f'{activate} && celadon top --ready bridge.yaml')) == 0, 'a ready bridge')
-        debian.run(re.sub(r'127\.0\.0\.1:\d+', re.search(r'http: {listen: "(.*?)"}', config)[1], curl))
-        consumer.log.first(lambda line: line == printed)
+        with Example(*debian.command(f'{activate} && exec python3 -u {script} >&2')) as consumer:
+            debian.run(re.sub(r'127\.0\.0\.1:\d+', re.search(r'http: {listen: "(.*?)"}', config)[1], curl))
+            consumer.log.first(lambda line: line == printed)
 
 
 @pytest.mark.parametrize('source', [GIT_URL, SDIST], ids=['git', 'sdist'])
