@@ -85,7 +85,7 @@ PyObject *call_check_url(PyObject *module, PyObject *url)
         if (!PyArg_Parse(url, "s", &text))
                 return NULL;
         if (cel_transport_check_url(text, why, sizeof(why)) < 0)
-                return PyUnicode_FromString(why);
+                return PyUnicode_FromFormat("%s", why); /* tolerates a truncated character */
         Py_RETURN_NONE;
 }
 

@@ -106,6 +106,8 @@ static PyObject *result_of(const work *w)
 {
         if (w->handle)
                 return Py_BuildValue("(iN)", w->status, PyCapsule_New(w->handle, w->kind, w->forget_handle));
+        if (w->status < 0 && w->text) /* the text may have a truncated character */
+                return Py_BuildValue("(iN)", w->status, PyUnicode_FromFormat("%s", w->text));
         return Py_BuildValue("(iz)", w->status, w->text);
 }
 

@@ -61,7 +61,7 @@ def test_a_message_is_persistent_and_has_its_options(bus, url):
 
 @pytest.mark.brokers
 def test_a_publisher_that_starts_first_fails_and_leaves_the_queue_type_to_the_worker(bus):
-    with pytest.raises(aio.MessageUndeliverable, match=QUEUE):
+    with pytest.raises(aio.MessageUndeliverable, match=f"queue {QUEUE!r} does not exist: start its worker"):
         celadon.publish(bus.url(), QUEUE, 'early', timeout=PATIENCE_S)
     declare(bus, **{'x-queue-type': 'quorum'})
     celadon.publish(bus.url(), QUEUE, 'late', timeout=PATIENCE_S)
@@ -138,7 +138,7 @@ async def test_a_coroutine_gets_an_error_but_its_thread_and_a_def_handler_publis
 
 def test_an_error_names_the_wrong_argument():
     for wrong, words in [({'url': None}, 'url=None'), ({'url': 'orders'}, 'URL: '), ({'queue': 17}, 'queue=17'), ({'timeout': '5'}, "timeout='5'"),
-                         ({'payload': object()}, 'cannot be sent')]:
+                         ({'payload': object()}, 'cannot be sent'), ({'url': f'memory://?a{600 * "ä"}=1'}, 'unknown option')]:
         with pytest.raises((TypeError, ValueError), match=words):
             celadon.publish(**{'url': 'memory://', 'queue': QUEUE, 'payload': 1, **wrong})
 
