@@ -149,7 +149,7 @@ held = []
 def test_what_a_failed_method_had_is_gone_at_once(loop, bus, server, method):
     """And not when Python next looks for cycles. Whoever keeps log records, as pytest does, keeps it with them."""
     async def fail():
-        async with bus.server('aio-rows', 'a', [Reader()]) if server == 'aio' else contextlib.nullcontext():
+        async with bus.server('aio-rows', 'a', [Reader()]) if server == 'aio' else contextlib.AsyncExitStack():
             with pytest.raises(aio.RemoteError, match='no such row'):
                 await bus.client(f'{server}-rows', timeout=PATIENCE_S).call({}, method)
 
@@ -204,11 +204,12 @@ def test_a_listener_may_go_on_after_an_event_that_fails(loop, bus, caplog):
     assert re.fullmatch(r'event .{36} \(volume.deleted\) could not be handled, and is not requeued', caplog.messages[0])
 
 
+limits_digits = pytest.mark.skipif(not hasattr(sys, 'get_int_max_str_digits'), reason='this Python reads integers of any length')
 TOO_LONG = '{"method": "plain", "event_type": "long", "priority": "INFO", "args": {"end": %s}}' % ('9' * 5000)  # for Python, unless it is told to read that
 
 
 @pytest.mark.parametrize('text, why', [
-    (TOO_LONG, 'Exceeds the limit'),
+    pytest.param(TOO_LONG, 'Exceeds the limit', marks=limits_digits),
     ('{"method": "plain", "args": {"end": %s}}' % ('[' * 99 + ']' * 99), 'nested deeper than 100 levels'),
     ('{"method": 5, "args": {}}', 'its method is not a string'),
 ], ids=['number', 'depth', 'method'])
@@ -223,6 +224,7 @@ def test_a_request_that_cannot_be_read_is_answered(loop, bus, request, caplog, s
     poll(lambda: len([record for record in caplog.records if record.levelname == 'ERROR']) == 1, 'a line of the log, which may come after the answer')
 
 
+@limits_digits
 def test_an_event_that_cannot_be_read_is_skipped_with_a_word(loop, bus, caplog):
     async def listen():
         async with bus.notifications(pool='p') as events:
@@ -446,11 +448,12 @@ def test_who_would_stop_the_loop_of_a_server_by_waiting_for_it_is_told(loop):
             return 'waited'
 
     async def start():
-        nonlocal call
+        nonlocal begun, go_on, call
+        begun, go_on = asyncio.Event(), asyncio.Event()  # Python 3.9 binds an event to the current loop
         call = asyncio.ensure_future(bus.client('waiting', timeout=PATIENCE_S).call({}, 'wait'))
         await begun.wait()
 
-    begun, go_on, call = asyncio.Event(), asyncio.Event(), None
+    begun = go_on = call = None
     bus = aio.connect('memory://ends')
     celadon.set_loop(loop._loop)
     try:
