@@ -251,6 +251,8 @@ static void check_base(bridge_decoder *d, const bridge_target_config *to, const 
 {
         bool is_path = *to->url == '/', has_base = to->auth.keystone.service_type;
 
+        if (bridge_shows_names && *to->url == '{') /* an unread secret may be a URL or a path */
+                return;
         if (is_path && !has_base)
                 bridge_report_node(d->report, bridge_yaml_get(node, "url"),
                                    "\"url\" must begin with http:// or https://, or add a \"service_type\" "

@@ -62,3 +62,11 @@ def test_the_url_of_an_api_may_begin_with_a_secret(tmp_path, monkeypatch, old_ur
     done = compare(tmp_path, with_apis(*old_urls), with_apis('{env:HOOK}/a', 'http://127.0.0.1/b'))
     assert re.findall(r'from (\d+ to \d+)', done.stdout) == changes, done
     assert done.returncode == (78 if changes else 0), done
+
+
+def test_the_path_behind_a_keystone_endpoint_may_be_a_secret(tmp_path, monkeypatch):
+    monkeypatch.setenv('HOOK', '/servers')
+    keystone = "{auth_url: 'http://127.0.0.1/v3', application_credential_id: a, application_credential_secret: 'env:HOOK', service_type: compute}"
+    text = with_apis('{env:HOOK}').replace('timeout: 5s', f'auth: {{keystone: {keystone}}}')
+    done = compare(tmp_path, text, text)
+    assert done.returncode == 0, done
