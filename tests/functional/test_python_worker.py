@@ -353,6 +353,25 @@ async def test_a_task_factory_changes_no_result(bus, endless_backoff, caplog, fa
         assert cause in caplog.text
 
 
+def test_a_worker_and_a_server_stop_if_the_task_factory_uses_a_second_task():
+    done = run_program('''
+import asyncio, celadon.aio
+async def supervise(coroutine):
+    return await asyncio.Task(coroutine)
+class Endpoint:
+    async def order(self, ctxt):
+        await bus.publish('orders', 1)
+async def main():
+    asyncio.get_running_loop().set_task_factory(lambda loop, coroutine, **options: asyncio.Task(supervise(coroutine), loop=loop, **options))
+    async with bus, bus.worker(lambda event: None, queue='orders') as worker, bus.server('shop', 'one', [Endpoint()]):
+        await bus.client('shop').call({}, 'order')
+        while not worker.stats().handled:
+            await asyncio.sleep(0.01)
+bus = celadon.aio.connect('memory://')
+asyncio.run(main())''')
+    assert done.returncode == 0, done.stderr
+
+
 @needs_eager_tasks
 @in_a_loop
 async def test_an_eager_task_can_close_its_own_worker_or_server():
