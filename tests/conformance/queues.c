@@ -407,7 +407,8 @@ CASE(passive_calls_neither_delete_nor_add_a_binding)
 
                 EXPECT_CODE(cel_transport_declare_queue(s->ctx, s->bus, &queue), 0);
                 cel_transport_forget_queue(s->bus, &queue);
-                EXPECT_CODE(cel_consumer_open(s->ctx, s->bus, &(cel_consumer_options){.queue = &queue},
+                EXPECT_CODE(cel_consumer_open(s->ctx, s->bus,
+                                              &(cel_consumer_options){.queue = &queue, .prefetch = 1},
                                               &consumer),
                             0);
                 stop(s, consumer);

@@ -10,10 +10,12 @@ import os
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from parts import FileBus, poll, process, run_program
+from parts.bridge import program
 from parts.clock import WallClock
 from parts.cluster import Cluster
 from parts.example import Example, built_example, wait_for_consumers
@@ -188,6 +190,30 @@ def test_ten_restarts_lose_nothing(sites, rng, note, end, duplicates_max):
     note(run_on(sites, scenario))
 
 
+@pytest.mark.long
+@pytest.mark.brokers
+@in_both_languages
+def test_interruptions_during_immediate_moves_and_last_attempts_lose_nothing(site):
+    options = {'quorum': True, 'max_attempts': 2}
+
+    def reconnect_and_stop():
+        site.bus.close_connections()
+        site.wait_handled(site.of_kind('good'))
+        site.stop()
+
+    for interrupt in site.kill, reconnect_and_stop, site.stop:
+        site.start(**options)
+        names = site.publish(['good', 'flaky', 'failing'] * 20, ms=50)
+        poll(lambda: site.count('attempt')[names[30]], 'half of the events')
+        interrupt()
+    site.start(**options)
+    site.wait_handled(site.of_kind('good', 'flaky'))
+    site.wait_for_retry(site.of_kind('failing'))
+    poll(lambda: site.bus.queue(DEAD).ready >= len(site.of_kind('failing')), 'the dead letters')
+    site.stop()
+    assert site.audit()[DEAD] <= site.of_kind('failing')
+
+
 @soak
 @in_both_languages
 def test_two_workers_share_the_events(site):
@@ -336,15 +362,17 @@ def test_a_listing_by_queue_matches_plain_dead_letters_of_a_worker_and_of_the_br
 
 # --- The examples in C ---
 
-def test_the_queue_worker_runs_on_the_embedded_broker(tmp_path):
+@pytest.mark.parametrize('path', ['examples/queue-worker', pytest.param('tests/released_queue_worker_0_10', marks=pytest.mark.long)])
+def test_the_queue_worker_runs_on_the_embedded_broker(tmp_path, path):
+    example = Path(program()).parent / path
     bus = FileBus(tmp_path / 'bus.db')
-    with open('/dev/full', 'w') as full, Example(built_example('queue-worker'), bus.url(), stdout=full) as worker:
+    with open('/dev/full', 'w') as full, Example(example, bus.url(), stdout=full) as worker:
         worker.log.first(lambda line: 'WORKER-QUEUE-DECLARED' in line)
         bus.publish(b'not JSON', b'{"order": 17}', exchange='', key=QUEUE)
-        worker.log.first(lambda line: 'attempt 3 of event' in line)
+        worker.log.first(lambda line: 'attempt 2 of event' in line)
         assert worker.stop() == 0
     assert [bus.queue(name).ready for name in (QUEUE, RETRY, DEAD)] == [0, 1, 1]
-    with open(tmp_path / 'output', 'w') as output, Example(built_example('queue-worker'), bus.url(), stdout=output):
+    with open(tmp_path / 'output', 'w') as output, Example(example, bus.url(), stdout=output):
         poll(lambda: (tmp_path / 'output').read_text() == 'order 17\n', 'the retry')
 
 

@@ -31,7 +31,7 @@ TUTORIAL = (ROOT / 'docs/c-library/tutorial.md').read_text()
 BUILD = Path(program()).parent
 POOL, DEAD = 'inventory-events', 'inventory-events.dead'
 LANGUAGES = ['C', 'Python']
-RELEASED = ['C of 0.8', 'Python of 0.8', 'C of 0.9', 'Python of 0.9']
+RELEASED = ['C of 0.8', 'Python of 0.8', 'C of 0.9', 'Python of 0.9', 'C of 0.10', 'Python of 0.10']
 CONCURRENCY, OUTAGE_S = 4, 60
 
 
@@ -41,6 +41,7 @@ def block_below(heading, page=GUIDE, label=r'\w+'):
 
 def command_of(language):
     return {'C': [built_example('worker')], 'Python': [*PYTHON, ROOT / 'examples/worker.py'],
+            'C of 0.10': [BUILD / 'tests/released_worker_0_10'], 'Python of 0.10': [*PYTHON, ROOT / 'tests/released/0.10/worker.py'],
             'C of 0.9': [BUILD / 'tests/released_worker_0_9'], 'Python of 0.9': [*PYTHON, ROOT / 'tests/released/0.9/worker.py'],
             'C of 0.8': [BUILD / 'tests/released_worker'], 'Python of 0.8': [*PYTHON, ROOT / 'tests/released/worker.py']}[language]
 
@@ -129,7 +130,8 @@ class Site(contextlib.ExitStack):
 
     def wait_for_backoffs(self, seconds):
         """Wait until each handler has begun a backoff of this length."""
-        poll(lambda: self.count_lines(f'retried in {seconds} s', f'attempt {(seconds - 1).bit_length() + 1} of event') >= CONCURRENCY, 'the backoffs', PATIENCE_S + seconds)
+        retry = re.compile(f'WORKER-RETRY .*attempt {[1, 2, 4, 8, 16, 30].index(seconds) + 1} of event|retried in {seconds} s')  # or as in 0.8
+        poll(lambda: sum(bool(retry.search(line)) for line in self.worker.log.items()) >= CONCURRENCY, 'the backoffs', PATIENCE_S + seconds)
 
     def take_dead_letters(self, count):
         return sorted(payload_of(message)['instance_id'] for message in self.bus.take(DEAD, count))

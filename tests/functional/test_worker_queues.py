@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A worker's plain queue: its type, its bindings, priorities and the consumer timeout. Python's worker shares this C code."""
+
+import json
+
+import pytest
+
+from parts import FileBus, poll, releases, run_program
+from parts.example import wait_for_consumers
+from parts.worker_site import DEAD, QUEUE, RETRY, WorkerSite, publish_with_pika
+from test_recipe_payments import short_consumer_timeout
+
+pytestmark = pytest.mark.brokers
+BINDINGS = {'exchange': 'shop', 'keys': ['order.paid', 'order.sent']}
+
+
+@pytest.fixture
+def site(bus):
+    with WorkerSite(bus, 'C', [publish_with_pika]) as opened:
+        yield opened
+
+
+def has_logged(site, text):
+    return any(text in line for line in site.worker.log.items())
+
+
+def send(site, name, key=QUEUE, exchange='', **properties):
+    site.bus.publish(json.dumps({'name': name}).encode(), exchange=exchange, key=key, properties=properties)
+    return name
+
+
+def declare_exchange(bus):
+    with bus.channel() as channel:
+        channel.exchange_declare('shop', 'direct', durable=False, auto_delete=False)
+
+
+def check_bindings(site, label):
+    site.wait_handled([send(site, f'good-{label}-{key}', key, 'shop') for key in BINDINGS['keys']])
+
+
+# --- The queue ---
+
+def test_quorum_declares_a_missing_queue_with_the_arguments_of_an_inbound_route(site):
+    for _ in range(2):
+        site.start(quorum=True)
+        site.wait_handled(site.publish(['good']))
+        site.stop()
+        assert not has_logged(site, 'WORKER-QUEUE-CLASSIC') and not has_logged(site, 'TRANSPORT-CHANNEL-CLOSED')
+    with site.bus.channel() as channel:
+        channel.queue_declare(QUEUE, durable=True, auto_delete=False, arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 10 ** 9})
+
+
+def test_quorum_warns_of_a_classic_queue_without_deleting_an_auto_delete_queue(site):
+    with site.bus.channel() as channel:
+        channel.queue_declare(QUEUE, durable=True, auto_delete=True, arguments={'x-max-length': 10})
+    waiting = site.publish(['good'])
+    site.start(url=site.bus.url(site.bus.add_user([r'^orders\.', '^$', '^orders'])), quorum=True)
+    site.wait_for_log('WORKER-QUEUE-CLASSIC')
+    site.wait_handled(waiting)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('bindings', [{}, BINDINGS])
+def test_a_deleted_queue_is_a_stall_until_an_operator_restores_the_queue(site, bindings):
+    declare_exchange(site.bus)
+    site.start(**bindings)
+    site.bus.delete_queue(QUEUE)
+    site.wait_for_log('WORKER-STALLED')
+    assert site.bus.queue(QUEUE) is None and not has_logged(site, 'declaring')
+    site.declare()
+    site.wait_for_log('WORKER-RESUMED')
+    site.wait_handled(site.publish(['good']))
+    if bindings:
+        poll(lambda: send(site, 'good-bound', 'order.sent', 'shop') in site.count('handled'), 'the restored binding')
+
+
+@pytest.mark.long
+def test_a_replaced_queue_of_the_embedded_broker_is_a_stall(tmp_path):
+    with WorkerSite(FileBus(tmp_path / 'bus.db'), 'C', []) as site:
+        site.launch()
+        site.wait_for_log('WORKER-QUEUE-DECLARED')
+        site.wait_handled([send(site, 'good')])
+        assert run_program('bus', 'delete', '--url', site.bus.url(), QUEUE).returncode == 0
+        send(site, 'moved', DEAD)
+        assert run_program('bus', 'move', '--url', site.bus.url(), DEAD, QUEUE).returncode == 0  # declares its destination
+        assert site.bus.queue(QUEUE)
+        site.wait_for_log('WORKER-STALLED')
+
+
+# --- Bindings ---
+
+@pytest.mark.parametrize('missing, write, read', [('read', '^orders$', '^orders'), ('write', '^$', '^(orders|shop)')])
+def test_a_missing_permission_to_bind_fails_the_start(site, missing, write, read):
+    declare_exchange(site.bus)
+    site.launch(url=site.bus.url(site.bus.add_user(['^orders', write, read])), **BINDINGS)
+    assert site.worker.wait_exit() != 0
+    site.wait_for_log(f'needs the permission "{missing}"')
+
+
+def test_keys_need_only_two_permissions_and_stay_bound_after_their_removal(site):
+    declare_exchange(site.bus)
+    site.start(url=site.bus.url(site.bus.add_user(['^orders', '^orders$', '^(orders|shop)'])), **BINDINGS)
+    unbound = send(site, 'good-unbound', 'order.lost', 'shop')
+    check_bindings(site, 'first')
+    site.stop()
+    site.start(exchange='shop', keys=['other'])
+    check_bindings(site, 'second')
+    assert unbound not in site.count('attempt')
+
+
+def test_a_missing_exchange_fails_the_start_and_nothing_is_declared(site):
+    site.launch(**BINDINGS)
+    assert site.worker.wait_exit() != 0
+    site.wait_for_log('exchange shop does not exist')
+    assert not site.bus.exchanges() and not site.bus.queues()
+
+
+@pytest.mark.long
+def test_after_a_restart_without_the_exchange_the_worker_consumes_and_binds_when_the_exchange_returns(restartable_broker, site):
+    declare_exchange(site.bus)
+    site.start(**BINDINGS)
+    if restartable_broker.version == releases.NEWEST:  # RabbitMQ 4.3 keeps transient exchanges
+        site.bus.delete_exchange('shop')
+    restartable_broker.stop()
+    restartable_broker.start()
+    site.wait_for_log('no exchange "shop"')
+    site.wait_handled(site.publish(['good', 'flaky', 'flaky']))
+    assert 'shop' not in site.bus.exchanges()
+    declare_exchange(site.bus)
+    site.wait_for_log('TRANSPORT-RESTORED queue')
+    check_bindings(site, 'restored')
+    assert not has_logged(site, 'WORKER-STALLED')
+
+
+# --- Priorities and long attempts ---
+
+@pytest.mark.long
+def test_failing_events_of_a_high_priority_do_not_starve_other_retries(site):
+    site.start(concurrency=2)
+    for number in range(3):
+        send(site, f'failing-{number}', priority=9)
+    site.wait_handled([send(site, 'flaky-3', priority=1)])
+    site.stop()
+    wait_for_consumers(site.bus, RETRY, 0)
+    assert run_program('bus', 'move', '--url', site.bus.url(), RETRY, QUEUE).returncode == 0
+    site.start(max_attempts=1)
+    assert [(letter.properties['priority'], letter.headers['x-celadon-attempts']) for letter in site.bus.take(DEAD, 3)] == [(9, 1)] * 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('kind', ['quorum', 'classic'])
+def test_a_long_timeout_overrides_the_consumer_timeout_or_causes_a_warning(restartable_broker, site, kind):
+    can_override = restartable_broker.version == releases.NEWEST
+    site.declare(kind)
+    with short_consumer_timeout(restartable_broker):
+        site.start(timeout=1801)
+        site.wait_handled(site.publish(['flaky'] * 2, ms=2000) if can_override else site.publish(['good']))
+        site.stop()
+    assert has_logged(site, 'WORKER-LONG-TIMEOUT') != can_override
+    if can_override:
+        assert list(site.count('attempt').values()) == [2, 2] and not has_logged(site, 'TRANSPORT-CONSUMER-CANCELLED')
