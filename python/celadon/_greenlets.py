@@ -75,7 +75,8 @@ class _Gevent:
         local = sys.modules.get('gevent._hub_local')
         monkey = sys.modules.get('gevent.monkey')
         hub = local.get_hub_if_exists() if local else None
-        return hub if hub is not None and _can_wait(hub, bool(monkey and monkey.is_anything_patched())) else None
+        is_patched = monkey and (monkey.is_anything_patched() if hasattr(monkey, 'is_anything_patched') else monkey.saved)  # gevent 20 has only `saved`
+        return hub if hub is not None and _can_wait(hub, bool(is_patched)) else None
 
     def spawn(self, function: Callable[..., Any], *arguments: Any) -> object:
         return sys.modules['gevent'].spawn(function, *arguments)
