@@ -7,8 +7,8 @@ import asyncio
 import concurrent.futures
 import contextlib
 import ctypes
-import decimal
 import gc
+import inspect
 import json
 import logging
 import re
@@ -18,6 +18,7 @@ import threading
 import time
 import weakref
 
+import futurist
 import pytest
 
 from parts import PATIENCE_S, poll, program
@@ -55,7 +56,7 @@ ENDS = {
     'CancelledError of a thread': (lambda: fail(concurrent.futures.CancelledError()), 'CancelledError: '),
     'GeneratorExit': (lambda: fail(GeneratorExit()), 'GeneratorExit: '),
     'result that is no text': (lambda: b'\xff', "TypeError: bytes b'.xff' cannot be sent.*|UnicodeDecodeError: .* can't decode byte 0xff.*"),
-    'result that is no JSON': (lambda: [decimal.Decimal(1)], r"\w+: Decimal Decimal\('1'\) cannot be sent: make it .*|ValueError: Cannot convert .*"),
+    'result that is no JSON': (lambda: [1j], r"\w+: complex 1j cannot be sent: make it .*|ValueError: Cannot convert .*"),
     'exception that is no text': (lambda: fail(ValueError(b'\xff')), r"ValueError: b'.xff'"),
     'exception without a text': (lambda: fail(Unspeakable()), 'Unspeakable: <exception str.. failed>'),
     'thread that dies': (die, '(RuntimeError: coroutine raised )?SystemExit: '),
@@ -268,6 +269,8 @@ class DriverClosing:
 @pytest.mark.parametrize('method', ['plain', 'coroutine'])
 def test_a_method_of_the_driver_learns_that_it_cannot_wait_for_its_own_end(loop, bus, method):
     """A thread learns so from Python, with upstream's driver too. The server can be closed afterwards."""
+    if method == 'plain' and '_work_queue.join()' in inspect.getsource(futurist.ThreadPoolExecutor.shutdown):
+        pytest.skip("this futurist's shutdown() waits for its caller")
     endpoint = DriverClosing()
     with driver_serving(f'closing-{method}', endpoint) as endpoint.server:
         with pytest.raises(aio.RemoteError, match='RuntimeError: (cannot join current thread|a coroutine cannot wait for the end of its own server)'):

@@ -7,6 +7,7 @@ import http.client
 import importlib.util
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import anyio
@@ -146,6 +147,7 @@ def test_the_example_stops_on_sigterm_after_the_broker_went_down(bus):
 
 
 @pytest.mark.long
+@pytest.mark.skipif(sys.version_info < (3, 10) or not importlib.util.find_spec('fastapi'), reason='this Python has no usable FastAPI')
 def test_the_example_starts_and_stops_while_the_broker_is_down():
     with contextlib.closing(Shop(f'rabbit://127.0.0.1:{process.free_port()}/')) as shop:
         assert shop.request('GET', '/health') == 503

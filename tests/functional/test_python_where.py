@@ -3,6 +3,7 @@
 
 import importlib.util
 import subprocess
+import sys
 
 import pytest
 
@@ -76,6 +77,8 @@ def patch(kind, folder):
 
 @pytest.mark.parametrize('kind', PATCHES)
 def test_threads_and_greenlets_and_handlers_of_signals_and_children_send_and_serve(kind, tmp_path):
+    if kind == 'eventlet on asyncio' and sys.version_info >= (3, 14):
+        pytest.skip('this hub does not start in a forked child, even without Celadon')
     done = run_service(EVERYWHERE, patch=patch(kind, tmp_path))
     assert (done.returncode, done.stderr) == (0, '')
 
