@@ -13,6 +13,7 @@ import oslo_messaging
 import prometheus_client
 import pytest
 from oslo_config import cfg
+from oslo_messaging._drivers import impl_rabbit
 
 import test_notify
 import test_rpc
@@ -427,7 +428,8 @@ def test_queues_are_numbered_under_the_lock_of_upstreams_driver(tmp_path, monkey
     monkeypatch.setenv('OSLO_LOCK_PATH', 'elsewhere')
     conf = cfg.ConfigOpts()
     conf.register_opt(cfg.StrOpt('lock_path', default=str(tmp_path / 'locks')), 'oslo_concurrency')
-    conf.register_opt(cfg.BoolOpt('use_queue_manager'), 'oslo_messaging_rabbit')  # which Debian 12's oslo.messaging does not have yet
+    if not any(option.name == 'use_queue_manager' for option in impl_rabbit.rabbit_opts):  # as in Debian 12
+        conf.register_opt(cfg.BoolOpt('use_queue_manager'), 'oslo_messaging_rabbit')
     conf([])
     oslo_messaging.get_rpc_transport(conf, 'celadon+rabbit://h/?use_queue_manager=true')
     assert os.environ['OSLO_LOCK_PATH'] == str(tmp_path / 'locks')
