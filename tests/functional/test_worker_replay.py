@@ -212,6 +212,22 @@ def test_a_time_filter_skips_and_reports_a_message_without_a_date(bus, queue, wo
     assert 'skipped 1 message without a date' in errors
 
 
+@pytest.mark.parametrize('source, dead_at, reason', [
+    (QUEUE, '2020-01-01T00:00:00Z', 'expired'), (QUEUE, '2099-01-01T00:00:00Z', 'rejected'), ('other', '2020-01-01T00:00:00Z', 'rejected')])
+def test_a_moved_dead_letter_is_dated_by_its_latest_failure_in_the_workers_queue(bus, source, dead_at, reason):
+    """`bus move` and a shovel keep the headers of the earlier failure."""
+    bus.bind_queue(DEAD, 'shop', [], durable=True)
+    bus.bind_queue(source, 'shop', [], durable=True, arguments={'x-message-ttl': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': DEAD})
+    bus.publish(b'{}', exchange='', key=source, **KINDS[DEAD]['0.11'] | {'x-celadon-dead-at': dead_at})
+    poll(lambda: bus.queue(DEAD).ready == 1, 'the dead letter')
+    letter, = run(bus, DEAD, *LIST)[0]
+    assert letter['reason'] == reason
+    if reason == 'expired':
+        assert (letter['error'], letter['attempts'], letter.get('first_failure')) == ('', 0, None)
+        poll(lambda: bus.queue(DEAD).ready == 1, 'the requeued dead letter')
+        assert run(bus, DEAD, *PURGE, '--until', '-24h')[0] == [{'purged': 0, 'others': 1}]
+
+
 @pytest.mark.long
 def test_invalid_headers_give_no_date_and_no_priority(bus):
     declare(bus, RETRY, None)
