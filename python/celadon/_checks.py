@@ -27,6 +27,16 @@ def short_string(name: str, value: Any) -> None:
         raise ValueError(f'{name}={value!r:.200}: must have at most {SHORT_STRING_BYTES_MAX} bytes, and no NUL character')
 
 
+class _HiddenUrl(str):
+    def __repr__(self) -> str:
+        return '<transport URL>'
+
+
+def hide_url(value: Any) -> Any:
+    """Error trackers send the repr() of each variable in a traceback, and a URL has a password. So a public function first replaces its argument."""
+    return _HiddenUrl(str.__str__(value)) if isinstance(value, str) else value
+
+
 def url(value: str) -> str:
     """The transport's URL, with the name under which RabbitMQ lists the connections of this process."""
     text('url', value)
@@ -34,7 +44,7 @@ def url(value: str) -> str:
     if problem:
         raise ValueError(f'URL: {problem}')
     if value.startswith('rabbit:') and 'processname=' not in value:
-        return f'{value}{"&" if "?" in value else "?"}processname={_messages.process_name()}'
+        return _HiddenUrl(f'{value}{"&" if "?" in value else "?"}processname={_messages.process_name()}')
     return value
 
 

@@ -160,3 +160,19 @@ def test_each_request_to_django_under_gunicorn_publishes_once(bus, url, options,
             process.end(server, signal.SIGTERM, 2 * GUNICORN_TIMEOUT_S)
     assert server.returncode == 0 and 'Traceback' not in capfd.readouterr().err
     assert sorted(payload for payload in take_payloads(bus) if payload != 'loaded') == list(range(100))
+
+
+def test_no_variable_in_a_traceback_shows_the_password():
+    """Error trackers send the repr() of each frame's variables."""
+    url = f'rabbit://user:secret-word@127.0.0.1:{process.free_port()}/'
+
+    async def publish_in_a_coroutine():
+        celadon.publish(url, QUEUE, 17)
+
+    for fail in (lambda: celadon.publish(url, QUEUE, 17, timeout=0.05), lambda: celadon.publish(url, QUEUE, 1j),
+                 lambda: celadon.publish(f'wrong-{url}', QUEUE, 17), lambda: asyncio.run(publish_in_a_coroutine()),
+                 lambda: aio.connect(f'wrong-{url}'), lambda: aio.connect(url, concurrency=0)):
+        with pytest.raises((aio.MessagingException, RuntimeError, TypeError, ValueError)) as raised:
+            fail()
+        variables = repr([entry.locals for entry in raised.traceback if entry.frame.f_globals['__name__'].startswith('celadon')])
+        assert "'url'" in variables and 'secret-word' not in variables
