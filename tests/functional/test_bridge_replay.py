@@ -253,7 +253,7 @@ def test_a_request_to_stop_ends_it_between_two_letters(bus, api, bury):
             wait_for('celadon')
     replaying.send_signal(signal.SIGTERM)
     out, err = replaying.communicate(timeout=PATIENCE_S)
-    assert (replaying.returncode, err) == (0, '')
+    assert (replaying.returncode, err) == (0, 'celadon bridge replay: interrupted by a signal, so selected dead letters may remain\n')
     said = json.loads(out)
     assert said['end'] == 'interrupted'
     assert bus.queue('celadon').ready == said['replayed']
