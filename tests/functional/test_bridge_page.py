@@ -129,7 +129,8 @@ def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path
 
     limit = '600 seconds between probes: the circuit breaker is open (setting: breaker.open)'
     top = run_program('top', '--admin', admin.address.removeprefix('http://')).stdout
-    assert f'down: limit probe, {limit}' in top and f'tenants: isolation keys in trouble (1): "{HOSTILE} [2J"' in top and '\x1b' not in top
+    assert f'down: checking whether the API has recovered, {limit}' in top
+    assert f'tenants: isolation keys in trouble (1): "{HOSTILE} [2J"' in top and '\x1b' not in top
     browser.open(f'{admin.address}/')
     browser.wait_for(f'Checking whether the API has recovered, {limit}', f'Isolation keys in trouble (1): "{HOSTILE}')
     assert browser.run('return document.title') == 'Celadon bridge'
