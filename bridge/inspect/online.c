@@ -82,8 +82,9 @@ static void tell_answer(bridge_findings *f, const bridge_route_config *route, co
                 bridge_find(f, BRIDGE_WRONG,
                             "route \"%s\": %s requires TLS on this port: begin its URL with https://",
                             route->name, name_api(url).text);
-        else if (verdict.class == BRIDGE_AUTH)
-                bridge_find(f, BRIDGE_WRONG,
+        else if (verdict.class == BRIDGE_AUTH ||
+                 (status == 401 && !bridge_status_has_own_rule(&route->verdicts, 401)))
+                bridge_find(f, verdict.class == BRIDGE_AUTH ? BRIDGE_WRONG : BRIDGE_RISK,
                             "route \"%s\": %s returned HTTP %d to OPTIONS: check the route's credentials",
                             route->name, name_api(url).text, status);
         else if (status >= 500 && status != NOT_IMPLEMENTED)

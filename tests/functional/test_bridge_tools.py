@@ -165,6 +165,15 @@ def test_an_api_that_knows_post_alone_is_not_called_down(bus, api, tmp_path):
         assert re.search(f'^{found} +route "instances": .* returned HTTP {status} to OPTIONS', said, re.MULTILINE)
 
 
+def test_a_401_is_reported_unless_status_has_an_entry_for_401(api, tmp_path):
+    api.respond = lambda request: 401
+    for code, found in ('409', 'wrong'), ('4xx', 'risk'), ('401', 'fine'):
+        path = write(tmp_path, bridge_config(f'bus://{tmp_path}/bus.db', route(api.url, status={code: 'retry'})))
+        done = run_program('bridge', 'check', '--online', path)
+        assert re.search(f'^{found} +route "instances": .* returned HTTP 401 to OPTIONS', done.stdout, re.MULTILINE)
+        assert (done.returncode != 0) == (found == 'wrong')
+
+
 def test_explain_does_not_repair_a_body(tmp_path):
     path, body = write(tmp_path, bridge_config('memory://a', route('http://127.0.0.1:1/a', name='a'))), tmp_path / 'body'
     body.write_text("{'id': 1,}")
