@@ -3,24 +3,24 @@
 import asyncio
 import sys
 import time
-from http import HTTPStatus
 from typing import Any
 
 ASYNC_QUEUE, DEF_QUEUE = 'async', 'def'
 GOOD, FLAKY, INVALID = 'good', 'flaky', 'invalid'
 FLAKY_S = 3  # a flaky event fails until it has this age
+OK, UNPROCESSABLE_ENTITY, INTERNAL_SERVER_ERROR = 200, 422, 500
 
 
-def book(event: dict[str, Any], ledger: str) -> HTTPStatus:
+def book(event: dict[str, Any], ledger: str) -> int:
     """The work of the handlers and of the API. A success appends the event's number and delay to the file `ledger`."""
     delay_s = time.monotonic() - event['sent_at']
     if event['kind'] == INVALID:
-        return HTTPStatus.UNPROCESSABLE_ENTITY
+        return UNPROCESSABLE_ENTITY
     if event['kind'] == FLAKY and delay_s < FLAKY_S:
-        return HTTPStatus.INTERNAL_SERVER_ERROR
+        return INTERNAL_SERVER_ERROR
     with open(ledger, 'a', encoding='ascii') as file:
         file.write(f'{event["number"]} {delay_s:.6f}\n')
-    return HTTPStatus.OK
+    return OK
 
 
 async def main(url: str, ledger: str) -> None:
@@ -28,9 +28,9 @@ async def main(url: str, ledger: str) -> None:
 
     def handle(event: Any) -> None:
         status = book(event.payload, ledger)
-        if status == HTTPStatus.UNPROCESSABLE_ENTITY:
+        if status == UNPROCESSABLE_ENTITY:
             raise celadon.aio.Reject('planned rejection')
-        if status != HTTPStatus.OK:
+        if status != OK:
             raise ConnectionError('planned failure')
 
     async def handle_in_loop(event: Any) -> None:
