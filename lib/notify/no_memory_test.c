@@ -6,6 +6,7 @@
 #include "test.h"
 
 #include <celadon/notification.h>
+#include <pthread.h>
 #include <stdio.h>
 
 enum { EVENTS = 2, BATCH_MS = 100 };
@@ -105,4 +106,26 @@ TEST(a_failed_allocation_in_a_filter_loses_no_notification)
 
         fail_each_allocation(
                 (cel_notification_endpoint){.filter = &orders, .on_notification = on_notification});
+}
+
+static void *return_argument(void *arg)
+{
+        return arg;
+}
+
+/* In the other tests, a thread of the runtime can start at any time. */
+TEST(a_failed_allocation_does_not_abort_the_start_of_a_thread)
+{
+        bool has_failed = true;
+
+        for (int64_t allocation = 1; has_failed; allocation++) {
+                pthread_t thread;
+                void *result = NULL;
+
+                failing_malloc_begin(allocation);
+                if (pthread_create(&thread, NULL, return_argument, &allocation) == 0)
+                        pthread_join(thread, &result);
+                has_failed = failing_malloc_end();
+                CHECK(has_failed || result == &allocation);
+        }
 }

@@ -4,9 +4,11 @@
  * is the address sanitizer's, where that is, or libc's by the name that libc has for this. */
 #include "failing_malloc.h"
 
+#include <dlfcn.h>
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdlib.h>
@@ -29,6 +31,7 @@ extern void *__interceptor_realloc(void *old, size_t bytes) __attribute__((weak)
 static _Atomic int64_t own_left;
 static _Atomic int64_t *left =
         &own_left; /* how many allocations there are up to the one that fails; 0 and less: none does */
+static _Thread_local bool is_exempt __attribute__((tls_model("initial-exec"))); /* other models allocate */
 
 static void tell(void)
 {
@@ -42,7 +45,8 @@ static void tell(void)
 
 BARE static bool fails(void)
 {
-        if (atomic_load_explicit(left, memory_order_relaxed) <= 0 || atomic_fetch_sub(left, 1) != 1)
+        if (is_exempt || atomic_load_explicit(left, memory_order_relaxed) <= 0 ||
+            atomic_fetch_sub(left, 1) != 1)
                 return false;
         tell();
         errno = ENOMEM;
@@ -68,6 +72,17 @@ EXPORT void *realloc(void *old, size_t bytes)
         if (fails())
                 return NULL;
         return __interceptor_realloc ? __interceptor_realloc(old, bytes) : __libc_realloc(old, bytes);
+}
+
+/* The sanitizers call this function at the start of each thread, and abort if the function fails. */
+EXPORT int pthread_getattr_np(pthread_t thread, pthread_attr_t *attr)
+{
+        is_exempt = true;
+        int (*real)(pthread_t, pthread_attr_t *) = dlsym(RTLD_NEXT, "pthread_getattr_np");
+        int r = real(thread, attr);
+
+        is_exempt = false;
+        return r;
 }
 
 /* The leak sanitizer knows the linker's own memory by who calls malloc(), and here that is this file. librabbitmq
