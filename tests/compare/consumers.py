@@ -18,6 +18,7 @@ class Api(FaultServer):
         self.fails = lambda: False  # decides for each request whether the request gets HTTP 500
         self.duplicates = set()  # ids of the events that the API has already; a request with such an event gets HTTP 409
         self.throttles = lambda: False  # decides for each request whether the request gets HTTP 429
+        self.throttled = set()  # ids of the events whose requests get HTTP 429, unless a request also has a duplicate
         self._accounts = accounts
         self._allowed = {}  # by account: the number of further responses
         self._changed = threading.Condition()
@@ -35,7 +36,7 @@ class Api(FaultServer):
     def _choose_status(self, ids):
         if self.throttles():
             return 429
-        for status, affected in (400, self.rejected), (409, self.duplicates), (500, self.failing):
+        for status, affected in (400, self.rejected), (409, self.duplicates), (429, self.throttled), (500, self.failing):
             if affected.intersection(ids):
                 return status
         return 500 if self.fails() else 200

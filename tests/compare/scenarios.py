@@ -17,7 +17,7 @@ from parts.ledger import Casts
 from trial import cpu_seconds
 
 SCENARIOS = {}
-SLOW = set()  # the scenarios that wait for minutes to measure a cost; `make test-all` skips them
+SLOW = set()  # the scenarios that can wait for minutes; `make test-all` skips them
 
 
 def scenario(function):
@@ -90,6 +90,12 @@ def overloaded_api(trial):
     deliver_with_default_retries(trial, 3000, is_overloaded)
 
 
+def config_with_splits(trial, orders):
+    route = trial.route(orders, batch={'count': 16}, status={409: 'ok'})
+    route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
+    return trial.config(route)
+
+
 @scenario
 def rate_limited_split(trial):
     """16 duplicates split a batch, 64 new events follow, and the API returns 429 beyond four requests per second"""
@@ -103,10 +109,23 @@ def rate_limited_split(trial):
     orders = trial.account('orders')
     trial.api.duplicates.update(trial.publish(orders, texts(1) * 80)[:16])
     trial.api.throttles = is_over_limit
-    route = trial.route(orders, batch={'count': 16}, status={409: 'ok'})
-    route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
-    config = trial.config(route)
+    config = config_with_splits(trial, orders)
     deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@slow_scenario
+def throttled_tenant(trial):
+    """a duplicate splits a batch of 16, whose first event gets 429 until the other events are delivered"""
+    orders = trial.account('orders')
+    throttled, duplicate, *_ = trial.publish(orders, texts(1) * 16)
+    trial.api.throttled.add(throttled)
+    trial.api.duplicates.add(duplicate)
+    config = config_with_splits(trial, orders)
+    trial.api.release()
+    trial.start_bridge(config)
+    trial.expect_progress(count=15, stall_s=60)
+    trial.api.throttled.clear()
     trial.finish(trial.start_bridge, config)
 
 
