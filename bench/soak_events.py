@@ -11,8 +11,10 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
+import amqp
+
 from programs import BUILD, ROOT, Program, machine
-from parts import Bridge, RabbitMQ, entry_config, process, releases
+from parts import Bridge, RabbitMQ, entry_config, poll, process, releases
 from parts.rabbitmq import Vhost
 from soak_traffic import BRIDGE_QUEUE, QUEUES, Ledger, send_events, serve_api
 from soak_worker import GOOD
@@ -21,6 +23,8 @@ from traffic import print_header, print_row
 PERIODS = 6  # the last period is compared with the first
 CYCLE_S_MAX = 30  # each cycle has one reload and one reconnect
 SAMPLES_PER_CYCLE = 10
+HISTORY_EVENTS = 32768  # the number of outcomes that the bridge remembers for `where`
+WARM_UP_S_MAX = 600
 
 
 class Quantity(NamedTuple):
@@ -30,7 +34,7 @@ class Quantity(NamedTuple):
     margin: float = math.inf
 
 
-MEMORY = Quantity('memory (MiB)', margin=1)
+MEMORY = Quantity('anonymous memory (MiB)', margin=1)
 DESCRIPTORS = Quantity('descriptors', margin=2)  # connections to the API come and go
 MEDIAN_DELAY = Quantity('median delay (ms)', factor=1.5, margin=2)
 P99_DELAY = Quantity('p99 delay (ms)')  # without a limit, because it depends on the reconnects' random backoff
@@ -54,6 +58,21 @@ def make_config(url: str, api_url: str, port: int, reloads: int) -> str:
     return str(entry_config(url, *inbound, outbound, port=port, park={'ladder': ['1s', '3s']}))
 
 
+def fill_history(vhost: Vhost) -> None:
+    """The history is a ring of 1.5 MiB, whose pages become resident at their first use. The soak's own traffic would fill the ring for most of an hour."""
+    with vhost.channel() as channel:
+        for number in range(HISTORY_EVENTS):
+            message = amqp.Message('{}', message_id=f'warm-up-{number}')
+            amqp.Channel.basic_publish(channel, message, routing_key=BRIDGE_QUEUE)  # without waiting for a publisher confirm
+        poll(lambda: not channel.queue_declare(BRIDGE_QUEUE, passive=True).message_count, 'the end of the warm-up', WARM_UP_S_MAX)
+
+
+def anonymous_mib(pid: int) -> float:
+    """The resident size also has the pages of files. The kernel can evict those pages at any time, which would hide growth."""
+    with open(f'/proc/{pid}/smaps_rollup', encoding='ascii') as lines:
+        return sum(int(line.split()[1]) for line in lines if line.startswith(('Anonymous:', 'Swap:'))) / 1024
+
+
 class Soak:
     def __init__(self, vhost: Vhost, bridge: Any, worker: Program, configure: Callable[[int], str]) -> None:
         self._vhost, self._bridge, self._worker, self._configure = vhost, bridge, worker, configure
@@ -61,10 +80,10 @@ class Soak:
 
     def _sample(self) -> Figures:
         self._worker.check_running()
-        if not (bridge_bytes := self._bridge.rss_bytes()):
+        if not self._bridge.rss_bytes():
             raise RuntimeError(f'the bridge has ended with status {self._bridge.wait_exit()}: {self._bridge.log.items()[-20:]}')
-        return {('bridge', MEMORY): bridge_bytes / 2**20,
-                ('worker', MEMORY): process.rss_bytes(self._worker.pid) / 2**20,
+        return {('bridge', MEMORY): anonymous_mib(self._bridge.pid()),
+                ('worker', MEMORY): anonymous_mib(self._worker.pid),
                 ('bridge', DESCRIPTORS): self._bridge.descriptors(),
                 ('worker', DESCRIPTORS): len(os.listdir(f'/proc/{self._worker.pid}/fd')),
                 ('machine', LOAD): os.getloadavg()[0]}
@@ -123,6 +142,7 @@ def soak_on(vhost: Vhost, api_url: str, ledger: Ledger, minutes: float, per_seco
     with Bridge(configure(0)) as bridge, Program('the worker', command) as worker, ThreadPoolExecutor() as threads:
         bridge.ready()
         worker.hear(0, 'its start')
+        fill_history(vhost)
         soak = Soak(vhost, bridge, worker, configure)
         sender = threads.submit(send_events, port, per_second, ledger, stop)
         try:

@@ -16,7 +16,7 @@ from programs import HEAR_S
 from parts import Client, TookTooLong, poll, process
 from parts.rabbitmq import Vhost
 from shapes import PAYLOADS
-from soak_worker import ASYNC_QUEUE, DEF_QUEUE, FLAKY, GOOD, INVALID, book
+from soak_worker import ASYNC_QUEUE, DEF_QUEUE, FLAKY, GOOD, INVALID, OK, book
 from traffic import print_header, print_row
 
 BRIDGE_QUEUE = 'bridge'
@@ -108,7 +108,7 @@ def serve_api(ledger: Ledger) -> Iterator[str]:
 
         def do_POST(self) -> None:
             event = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
-            self.send_response_only(book(event, str(ledger.path)))
+            self.send_response_only(book(event, str(ledger.path)) if event else OK)  # the warm-up's events are empty
             self.send_header('Content-Length', '0')
             self.end_headers()
 

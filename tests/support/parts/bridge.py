@@ -222,6 +222,9 @@ class Bridge:
         """Let it have no more than so many from now on."""
         resource.prlimit(self._process.pid, resource.RLIMIT_NOFILE, (count, 4096))
 
+    def pid(self):
+        return self._process.pid
+
     def rss_bytes(self, at_most=False):
         """The memory that it has, or the most that it ever had."""
         return process.rss_bytes(self._process.pid, at_most)
