@@ -93,3 +93,9 @@ def test_the_binaries_of_the_packages_are_hardened(debs, tmp_path):
 @pytest.mark.skipif(os.geteuid() != 0, reason='only root can make a root file system everywhere')
 def test_the_packages_can_be_installed_used_and_removed(debs):
     run('check-deb')
+
+
+def test_the_python_package_needs_the_library_of_its_version():
+    """An older library can have all functions, but not know the options in a struct's reserved space."""
+    stanza = (ROOT / 'debian/control').read_text().partition('Package: python3-celadon\n')[2].partition('\n\n')[0]
+    assert re.search(r'libceladon\d+ \(>= \$\{binary:Version}\)', stanza)
