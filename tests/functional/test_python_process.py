@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What a worker does to its process: docs/reference/python-process.md."""
+"""What a worker does to its process: docs/python/process.md."""
 
 import signal
 

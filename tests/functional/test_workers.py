@@ -25,8 +25,8 @@ from parts.python_service import PYTHON, driver_environment
 from test_recipe_payments import short_consumer_timeout
 
 ROOT = Path(__file__).parents[2]
-GUIDE = (ROOT / 'docs/openstack/asyncio.md').read_text()
-REFERENCE = (ROOT / 'docs/reference/python-acknowledgements.md').read_text()
+GUIDE = (ROOT / 'docs/python/asyncio.md').read_text()
+REFERENCE = (ROOT / 'docs/python/acknowledgements.md').read_text()
 TUTORIAL = (ROOT / 'docs/c-library/tutorial.md').read_text()
 BUILD = Path(program()).parent
 POOL, DEAD = 'inventory-events', 'inventory-events.dead'
