@@ -14,12 +14,12 @@ LOG = logging.getLogger('celadon')
 
 
 class MessagingException(Exception):
-    """The base class of celadon.aio's exceptions."""
+    """The base class of celadon.aio's exceptions, except Reject."""
     __module__ = 'celadon.aio'
 
 
 class MessagingTimeout(MessagingException, TimeoutError):
-    """No reply came in time. The method may have been called."""
+    """No reply or publisher confirm came in time. The method may have been called, or the message may have arrived."""
     __module__ = 'celadon.aio'
 
 

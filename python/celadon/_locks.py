@@ -25,7 +25,9 @@ _queues: weakref.WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str], asyn
 @contextlib.asynccontextmanager
 async def lock(name: str, lock_file_prefix: Optional[str] = None, external: bool = False, lock_path: Optional[str] = None, *,
                fair: bool = False) -> AsyncIterator[None]:
-    """`async with celadon.lock('resources'):` holds the same lock as `with lockutils.lock('resources'):`. Other coroutines run while it waits."""
+    """`async with celadon.lock('resources'):` holds the same lock as `with lockutils.lock('resources'):`. Other coroutines run while it waits.
+
+    The arguments are those of oslo.concurrency's lockutils.lock(). With `external`, a file in `lock_path` also excludes other processes."""
     from oslo_concurrency import lockutils  # here, since celadon.aio needs no oslo package
     loop = asyncio.get_running_loop()
     queue = _queues.setdefault((loop, name), asyncio.Lock())
@@ -65,7 +67,7 @@ async def lock(name: str, lock_file_prefix: Optional[str] = None, external: bool
 
 def synchronized(name: str, lock_file_prefix: Optional[str] = None, external: bool = False, lock_path: Optional[str] = None, *,
                  fair: bool = False) -> Callable[[F], F]:
-    """@lockutils.synchronized for an `async def`: the coroutine holds lock(name) until it returns."""
+    """@lockutils.synchronized for an `async def`: the coroutine holds lock(name) until it returns. A plain function raises TypeError."""
     def decorate(function: F) -> F:
         if not inspect.iscoroutinefunction(function) and not _decorators.layers(function):
             raise TypeError(f'{function!r} is not an `async def`: use @lockutils.synchronized for a plain function')
