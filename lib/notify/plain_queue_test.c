@@ -65,6 +65,44 @@ TEST(invalid_bindings_fail_the_start_before_any_declaration)
         site_free(s);
 }
 
+static void check_key_warning(site *s, const char *key, const char *advice)
+{
+        const char *const keys[] = {"refund", key, NULL};
+
+        s->options.exchange = "openstack";
+        s->options.keys = s->options.queue ? keys : NULL;
+        s->options.topics = s->options.pool ? keys : NULL;
+        s->log_filter = "WORKER-BINDING-KEY";
+        start(s);
+        CHECK_INT(count_in_log(s, "WORKER-BINDING-KEY"), advice != NULL);
+        CHECK(!advice || strstr(s->log, advice));
+        stop(s);
+        site_free(s);
+}
+
+TEST(a_key_or_topic_that_probably_matches_no_event_causes_a_warning)
+{
+        static const struct {
+                const char *wrong, *advice, *right;
+        } cases[] = {{"order*", "whole word", "order.*"},
+                     {"#paid", "whole word", "#.paid"},
+                     {".*", "match everything", "#"},
+                     {"sensors/+/heat", "MQTT", "image/svg+xml"},
+                     {"paid,sent", "a comma", "paid"},
+                     {"paid, sent", "a comma", "Shop.Order, Shop"},
+                     {"Order.*, Refund.*", "a comma", "*.*"},
+                     {"order.paid order.sent", "a space", "us.New York.#"},
+                     {" Order", "a space", "Order"},
+                     {"order ", "a space", "order"},
+                     {"order.paid\n", "line break", "order.paid"}};
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                check_key_warning(with_plain_queue(site_new()), cases[i].wrong, cases[i].advice);
+                check_key_warning(with_plain_queue(site_new()), cases[i].right, NULL);
+        }
+        check_key_warning(site_new(), "notifications,audit", "a comma");
+}
+
 TEST(a_missing_queue_is_a_stall_until_the_queue_is_found_again)
 {
         static const struct {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A worker's plain queue: its type, its bindings, priorities and the consumer timeout. Python's worker shares this C code."""
+"""A worker's plain queue: its type, its bindings, an old delay queue, priorities and the consumer timeout. Python's worker shares this C code."""
 
 import json
 
@@ -132,6 +132,49 @@ def test_after_a_restart_without_the_exchange_the_worker_consumes_and_binds_when
     assert not has_logged(site, 'WORKER-STALLED')
 
 
+# --- An old delay queue with the name of the retry queue ---
+
+DAY_MS = 86_400_000
+DELAY = {'x-message-ttl': 5000, 'x-dead-letter-exchange': 'shop'}
+IN_PLACE, ONLY_LOGGED = 'retried in place', 'above a day'
+
+
+@pytest.mark.parametrize('arguments, options, error', [
+    (DELAY, {}, IN_PLACE),
+    (DELAY, {'durable': False}, IN_PLACE),
+    (DELAY, {'auto_delete': True}, IN_PLACE),
+    (DELAY | {'x-dead-letter-exchange': 'x' * 200, 'x-queue-type': 'quorum'}, {}, IN_PLACE),
+    (DELAY | {'x-dead-letter-exchange': '', 'x-expires': DAY_MS, 'x-max-length': 9, 'x-single-active-consumer': True}, {}, IN_PLACE),
+    ({'x-message-ttl': DAY_MS, 'x-queue-type': 'quorum', 'x-single-active-consumer': True}, {}, IN_PLACE),
+    ({'x-message-ttl': 0}, {}, IN_PLACE),
+    ({'x-message-ttl': DAY_MS + 1}, {}, ONLY_LOGGED),
+    (DELAY | {'x-message-ttl': 100 * DAY_MS, 'x-queue-type': 'quorum', 'x-delivery-limit': 30}, {}, ONLY_LOGGED),
+    ({'x-message-ttl': DAY_MS + 1, 'x-dead-letter-exchange': 'x' * 200}, {}, ONLY_LOGGED),
+    ({'x-dead-letter-exchange': 'shop'}, {}, None),
+    (DELAY | {'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': QUEUE}, {}, None),
+    (DELAY | {'x-dead-letter-exchange': '17', 'x-dead-letter-routing-key': QUEUE}, {}, None)])
+def test_only_a_ttl_of_at_most_a_day_without_a_routing_key_keeps_failed_events_in_place(site, arguments, options, error):
+    site.declare_delay_queue(arguments, **options)
+    site.start(concurrency=2)
+    site.publish(['failing'] * 2)
+    good = site.publish(['good'])
+    if error == IN_PLACE:
+        poll(lambda: site.count('attempt').keys() == site.of_kind('failing'), 'both failures')
+    else:
+        site.wait_handled(good)
+    site.stop()
+    poll(lambda: site.bus.queue(QUEUE).ready == 3 or error != IN_PLACE, 'the requeued events')
+    assert has_logged(site, error) if error else not has_logged(site, 'WORKER-RETRY-QUEUE-TTL')
+    assert not has_logged(site, 'TRANSPORT-DOWN')
+
+
+def test_a_worker_without_configure_permission_starts_and_sees_no_ttl(site):
+    site.declare_delay_queue(DELAY)
+    site.start(url=site.bus.url(site.bus.add_user([r'^orders(\.dead)?$', '.*', '.*'])))
+    site.wait_handled(site.publish(['good']))
+    assert not has_logged(site, 'WORKER-RETRY-QUEUE-TTL') and not has_logged(site, 'TRANSPORT-CHANNEL-CLOSED')
+
+
 # --- Priorities and long attempts ---
 
 @pytest.mark.long
@@ -145,6 +188,19 @@ def test_failing_events_of_a_high_priority_do_not_starve_other_retries(site):
     assert run_program('bus', 'move', '--url', site.bus.url(), RETRY, QUEUE).returncode == 0
     site.start(max_attempts=1)
     assert [(letter.properties['priority'], letter.headers['x-celadon-attempts']) for letter in site.bus.take(DEAD, 3)] == [(9, 1)] * 3
+
+
+@pytest.mark.long
+def test_after_a_replay_new_retries_do_not_starve_the_retries_of_0_10_with_a_low_priority(site):
+    site.start()
+    site.stop()
+    wait_for_consumers(site.bus, RETRY, 0)
+    site.publish_retries(['failing'] * 3 + ['flaky'] * 10, priority=0)
+    assert run_program('bridge', 'replay', '--queue', RETRY, '--url', site.bus.url()).returncode == 0
+    site.start()
+    site.wait_handled(site.of_kind('flaky'))
+    site.stop()
+    assert not site.audit()[DEAD]
 
 
 @pytest.mark.long

@@ -58,6 +58,11 @@ class WorkerSite(contextlib.ExitStack):
             limit = {'x-delivery-limit': 20} if kind == 'quorum' else {}
             channel.queue_declare(QUEUE, durable=True, auto_delete=False, arguments={'x-queue-type': kind, **limit})
 
+    def declare_delay_queue(self, arguments, **options):
+        """Another program's queue with the name of the retry queue."""
+        with self.bus.channel() as channel:
+            channel.queue_declare(RETRY, arguments=arguments, **{'durable': True, 'auto_delete': False, **options})
+
     def launch(self, url=None, environment=None, **options):
         """`options` are those of bus.worker()."""
         is_c = self.language == 'C'
@@ -78,9 +83,12 @@ class WorkerSite(contextlib.ExitStack):
         self.worker.kill()
         wait_for_consumers(self.bus, QUEUE, 0)
 
+    def _name_events(self, kinds):
+        return [f'{kind}-{number}' for number, kind in enumerate(kinds, len(self.published))]
+
     def publish(self, kinds, ms=0):
         """Each producer publishes an equal part. A pool reads the member `payload`. Returns the events' names."""
-        names = [f'{kind}-{number}' for number, kind in enumerate(kinds, len(self.published))]
+        names = self._name_events(kinds)
         bodies = [json.dumps({'name': name, 'ms': ms, 'payload': {'name': name}}) for name in names]
         url, parts = f'amqp://{USER}:{PASSWORD}@127.0.0.1:{self.bus.broker.port}/{self.bus.name}', len(self.producers)
         for i, produce in enumerate(self.producers):
@@ -89,11 +97,22 @@ class WorkerSite(contextlib.ExitStack):
         self.published += names
         return names
 
+    def publish_retries(self, kinds, **properties):
+        """Put events into the retry queue, and return their names."""
+        names = self._name_events(kinds)
+        self.bus.publish(*(json.dumps({'name': name}).encode() for name in names), exchange='', key=RETRY, properties=properties,
+                         **{'x-celadon-origin-worker': QUEUE, 'x-celadon-retry-attempt': 2})
+        self.published += names
+        return names
+
     def begin_outage(self):
         (self._folder / 'outage').touch()
 
-    def repair(self):
+    def end_outage(self):
         (self._folder / 'outage').unlink(missing_ok=True)
+
+    def repair(self):
+        self.end_outage()
         (self._folder / 'repaired').touch()
 
     def of_kind(self, *kinds):
