@@ -18,6 +18,7 @@ from test_workers import ROOT, block_below
 
 pytestmark = pytest.mark.long
 BOOK = 'UPDATE accounts SET bookings = bookings + 1'
+DJANGO_HANDLER = block_below('Blocking handlers', (ROOT / 'docs/guides/workers.md').read_text())
 
 
 @pytest.fixture(scope='module')
@@ -85,17 +86,23 @@ async def test_handlers_that_wait_for_a_lock_beyond_their_timeout_book_each_even
     assert (count_bookings(cursor), worker.stats().retried) == (10, 0)
 
 
-@pytest.mark.parametrize('handler, bookings', [('handle', 1), ('lambda event: book(event.payload)', 0)], ids=['as printed', 'without the remedy'])
-def test_the_django_handler_of_the_guide_recovers_from_a_lost_connection(server, cursor, handler, bookings):
-    database = {'ENGINE': 'django.db.backends.postgresql', 'HOST': server['host'], 'USER': server['user'], 'NAME': server['dbname'], 'CONN_MAX_AGE': None}
-    done = run_program(f'''
+def django_setup(server, **options):
+    """The first lines of a program that uses this server."""
+    database = {'ENGINE': 'django.db.backends.postgresql', 'HOST': server['host'], 'USER': server['user'], 'NAME': server['dbname'], **options}
+    return f'''
 import asyncio, celadon.aio, django.conf, django.db
 django.conf.settings.configure(DATABASES={{'default': {database!r}}})
-django.setup()
+django.setup()'''
+
+
+@pytest.mark.parametrize('handler, bookings', [('handle', 1), ('lambda event: book(event.payload)', 0)], ids=['as printed', 'without the remedy'])
+def test_the_django_handler_of_the_guide_recovers_from_a_lost_connection(server, cursor, handler, bookings):
+    done = run_program(f'''
+{django_setup(server, CONN_MAX_AGE=None)}
 statements = iter(['SELECT pg_terminate_backend(pg_backend_pid())'])
 def book(payload):
     django.db.connection.cursor().execute(next(statements, {BOOK!r}))
-{block_below('Blocking handlers', (ROOT / 'docs/guides/workers.md').read_text())}
+{DJANGO_HANDLER}
 async def main():
     async with celadon.aio.connect('memory://') as bus, bus.worker({handler}, queue='orders', concurrency=1) as worker:
         await bus.publish('orders', 17)

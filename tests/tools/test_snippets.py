@@ -12,7 +12,7 @@
 
 A block of any language is not tried if the line above gives a reason: <!-- skip: it needs a cluster -->
 A block that is only indented says no language, and is refused. So is prose behind a command without `#`, because the line could not be pasted.
-tools/check-docs compares the blocks of the pages in COPIED_FROM_SOURCES with their source files."""
+tools/check-docs and tools/reference compare the blocks of the pages in COPIED_FROM_SOURCES with their source files."""
 import contextlib
 import functools
 import json
@@ -35,7 +35,7 @@ BLOCK = re.compile(r'^(?: *<!-- ([^\n]*) -->\n)? *```([^\n`]*)\n(.*?)^ *```$', r
 INDENTED = re.compile(r'^(?![ *+-]|\d+[.] ).*\n\n( {4,}\S.*\n)', re.MULTILINE)
 DRAWING = re.compile('[─│┌└►]')
 PROSE_BEHIND_COMMAND = re.compile(r'^(?:\$ )?[a-z./][\w./-]*(?: [^\s#]\S*)*  +[^\s#\\].*', re.MULTILINE)
-COPIED_FROM_SOURCES = 'docs/c-library/tutorial.md', 'docs/c-library/runtime.md', 'docs/c-library/reference/'
+COPIED_FROM_SOURCES = 'docs/c-library/tutorial.md', 'docs/c-library/runtime.md', 'docs/c-library/reference/', 'docs/python/api.md'
 SECONDS_MAX = 240  # rabbitmqctl takes a second and a half, and beside other tests ten times that
 
 BRIDGE = 'transport: "memory://"\nroutes:\n  - name: orders\n    from: {queue: orders}\n    to: {url: "https://api.example.com/orders"}\n'

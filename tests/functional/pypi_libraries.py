@@ -1,0 +1,210 @@
+# SPDX-License-Identifier: Apache-2.0
+"""examples/billing, Django's pool and Sentry's SDK 3, which need PyPI. pytest collects this file only by name, as in `make test-pip`."""
+
+import contextlib
+import http.client
+import json
+import os
+import re
+import subprocess
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from parts import PATIENCE_S, poll, process
+from parts.example import Example
+from parts.proxy import AmqpProxy
+from parts.python_service import PYTHON, driver_environment
+from test_python_aio import run_program
+from test_frameworks import PAGE, report_failures, sentry  # noqa: F401
+from test_python_postgres import BOOK, DJANGO_HANDLER, count_bookings, cursor, django_setup, server  # noqa: F401
+from test_workers import ROOT, block_below
+
+EXAMPLE = ROOT / 'examples/billing'
+TRACE_ID, PARENT_ID = '12' * 16, '34' * 8
+WITH_TRACING = '''
+import runpy, sys
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider, export
+provider = TracerProvider()
+provider.add_span_processor(export.SimpleSpanProcessor(export.ConsoleSpanExporter(out=sys.stderr, formatter=lambda span: span.to_json(None) + '\\n')))
+trace.set_tracer_provider(provider)
+runpy.run_path('billing.py', run_name='__main__')'''
+WITH_A_SLOW_HANDLER = '''
+import asyncio, logging, billing
+async def on_paid(bus, event):
+    await billing.on_paid(bus, event)
+    await asyncio.sleep(1)
+billing.HANDLERS['order.paid'] = on_paid
+logging.basicConfig(level=logging.INFO)
+asyncio.run(billing.main())'''
+
+
+# --- examples/billing --------------------------------------------------------------------------
+
+class Billing(Example):
+    def __init__(self, url, arguments=('billing.py',)):
+        self._port = process.free_port()
+        super().__init__(*PYTHON, '-B', *arguments, cwd=EXAMPLE, env={**driver_environment(), 'TRANSPORT_URL': url, 'HTTP_PORT': str(self._port)})
+
+    def get(self, path):
+        with contextlib.suppress(ConnectionError), contextlib.closing(http.client.HTTPConnection('127.0.0.1', self._port, timeout=PATIENCE_S)) as client:
+            client.request('GET', path)
+            response = client.getresponse()
+            return response.status, response.read().decode()
+        return None, ''
+
+    def wait_for_health(self, status):
+        poll(lambda: self.get('/health')[0] == status, f'status {status} of the probe')
+
+    def wait_for(self, text):
+        return self.log.first(lambda line: text in line, what=text)
+
+    def read_metric(self, name):
+        families = text_string_to_metric_families(self.get('/metrics')[1])
+        return {sample.labels['key']: sample.value for family in families for sample in family.samples if sample.name == name}
+
+
+@pytest.fixture
+def shop(bus):
+    """A virtual host with the exchange, and with a subscriber of the follow-up event."""
+    bus.bind_queue('invoices', 'shop', ['invoice.issued'], durable=True)
+    return bus
+
+
+def send(bus, key, *payloads, **headers):
+    bus.publish(*map(json.dumps, payloads), exchange='shop', key=key, **headers)
+
+
+def pay(bus, orders, **headers):
+    send(bus, 'order.paid', *({'order': order, 'amount': '9.90'} for order in orders), **headers)
+
+
+def test_the_unit_tests_of_the_service_pass():
+    done = subprocess.run([*PYTHON, '-B', '-m', 'unittest'], cwd=EXAMPLE, env=driver_environment(), capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and 'Ran 3 tests' in done.stderr, done.stderr
+
+
+def test_the_service_passes_a_strict_type_check():
+    subprocess.run([*PYTHON, '-m', 'mypy', '--strict', '--config-file=', f'--cache-dir={os.devnull}', '.'], cwd=EXAMPLE, env=driver_environment(), check=True)
+
+
+def test_the_service_handles_and_counts_each_event_type_and_rejects_an_invalid_event_without_logging_its_values(shop):
+    with Billing(shop.url()) as billing:
+        billing.wait_for_health(204)
+        send(shop, 'order.created', {'order': 1})
+        send(shop, 'order.cancelled', {'order': 2}, traceparent=7)
+        send(shop, 'order.paid', {'order': 3, 'amount': 'private'}, {'order': 4, 'amount': '9.90'})
+        (invoice,), (letter,) = shop.take('invoices', 1), shop.take('billing.order.paid.dead', 1)
+        billing.wait_for('created order 1')
+        billing.wait_for('cancelled order 2')
+        poll(lambda: billing.read_metric('billing_attempt_seconds_count') == {'order.created': 1, 'order.paid': 2, 'order.cancelled': 1}, 'four attempts')
+        assert billing.read_metric('billing_failures_total') == {'order.created': 0, 'order.paid': 1, 'order.cancelled': 0}
+        assert billing.stop() == 0
+    assert (invoice.properties['message_id'], json.loads(invoice.body)) == ('invoice-4', {'order': 4, 'amount': '9.90'})
+    assert json.loads(letter.body)['order'] == 3
+    assert 'amount' in letter.headers['x-celadon-error'] and 'private' not in f'{letter.headers} {billing.log.items()}'
+
+
+def test_the_payment_of_the_manual_succeeds_without_a_subscriber(shop):
+    shop.delete_queue('invoices')
+    with Billing(shop.url()) as billing:
+        billing.wait_for_health(204)
+        source = block_below('A service to copy', (ROOT / 'docs/python/service.md').read_text(), 'python')
+        subprocess.run([*PYTHON, '-c', source], env={**driver_environment(), 'TRANSPORT_URL': shop.url()}, check=True)
+        billing.wait_for('paid order 17')
+        billing.wait_for('invoice-17 is discarded')
+        assert billing.stop() == 0
+    assert not shop.empty('billing.order.paid') + shop.empty('billing.order.paid.retry')
+
+
+def test_the_attempt_and_the_follow_up_event_continue_the_trace(shop):
+    with Billing(shop.url(), ['-c', WITH_TRACING]) as billing:
+        billing.wait_for_health(204)
+        pay(shop, [17], traceparent=f'00-{TRACE_ID}-{PARENT_ID}-01')
+        span = json.loads(billing.wait_for('process order.paid'))
+    assert (span['context']['trace_id'], span['parent_id']) == (f'0x{TRACE_ID}', f'0x{PARENT_ID}')
+    assert shop.take('invoices', 1)[0].headers['traceparent'].split('-')[1:3] == [TRACE_ID, span['context']['span_id'][2:]]
+
+
+def test_the_probe_follows_the_broker_and_notices_a_deleted_queue(shop):
+    port = process.free_port()
+    with Billing(shop.url(port=port)) as billing:
+        with AmqpProxy(shop.broker.port, port):
+            billing.wait_for_health(204)
+        billing.wait_for_health(503)
+        with AmqpProxy(shop.broker.port, port):
+            billing.wait_for_health(204)
+            shop.delete_queue('billing.order.created')
+            billing.wait_for_health(503)
+
+
+def test_the_service_stops_while_its_start_waits_for_the_broker():
+    with Billing(f'rabbit://127.0.0.1:{process.free_port()}/') as billing:
+        billing.wait_for_health(503)
+        assert billing.stop() == 0
+
+
+def test_the_service_exits_if_its_exchange_is_missing(bus):
+    with Billing(bus.url()) as billing:
+        assert billing.wait_exit() == 1
+        assert 'shop' in billing.wait_for('WORKER-START-FAILED')
+
+
+@pytest.mark.parametrize('end', [Billing.stop, Billing.kill], ids=['SIGTERM', 'SIGKILL'])
+def test_every_payment_gets_its_invoice_although_the_service_is_restarted(shop, end):
+    with Billing(shop.url(), ['-c', WITH_A_SLOW_HANDLER]) as billing:
+        billing.wait_for_health(204)
+        pay(shop, range(50))
+        billing.wait_for('paid order')
+        end(billing)
+    with Billing(shop.url()) as billing:
+        pay(shop, range(50, 100))
+        billing.wait_for_health(204)
+        invoices = []
+        poll(lambda: invoices.extend(shop.empty('invoices')) or len({invoice.body for invoice in invoices}) == 100, 'all invoices')
+        assert billing.stop() == 0
+    ids = [invoice.properties['message_id'] for invoice in invoices + shop.empty('invoices')]
+    assert set(ids) == {f'invoice-{order}' for order in range(100)}
+    assert len(ids) <= (100 if end is Billing.stop else 104)
+
+
+# --- Django's connection pool ------------------------------------------------------------------
+
+@pytest.mark.parametrize('handler, pool_timeout_s, bookings',
+                         [(DJANGO_HANDLER, PATIENCE_S, 20), (DJANGO_HANDLER.split('finally:')[0] + 'finally: pass', 0.1, 0)],
+                         ids=['as printed', 'without the finally'])
+def test_an_idle_django_worker_leaves_the_pool_to_a_second_worker(server, cursor, handler, pool_timeout_s, bookings):  # noqa: F811
+    done = run_program(f'''
+{django_setup(server, OPTIONS={'pool': True})}
+import threading
+all_threads = threading.Barrier(4)
+def book(payload):
+    cursor = django.db.connection.cursor()
+    if payload == 'first':
+        all_threads.wait()
+    else:
+        cursor.execute({BOOK!r})
+{handler}
+async def process(bus, worker, queue, count):
+    for _ in range(count):
+        await bus.publish(queue, queue)
+    while worker.stats().handled + worker.stats().dead_lettered < count:
+        await asyncio.sleep(0.01)
+async def main():
+    async with celadon.aio.connect('memory://') as bus:
+        async with bus.worker(handle, queue='first') as first, bus.worker(handle, queue='second', max_attempts=1) as second:
+            await process(bus, first, 'first', 4)
+            django.db.connection.pool.timeout = {pool_timeout_s}
+            await process(bus, second, 'second', 20)
+asyncio.run(main())
+django.db.connection.close_pool()''')
+    assert (done.returncode, count_bookings(cursor)) == (0, bookings), done.stderr
+
+
+# --- Sentry ------------------------------------------------------------------------------------
+
+def test_the_option_of_the_manual_hides_local_variables_from_sentry(sentry):  # noqa: F811
+    option = re.search(r'`(data_collection=.*?)`', PAGE)[1]
+    error = report_failures(sentry, block_below('Sentry', PAGE).replace('init(', f'init({option}, '))
+    assert error['type'] == 'KeyError' and 'Ada' not in str(error)
