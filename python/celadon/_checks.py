@@ -7,13 +7,14 @@ from collections.abc import Collection
 from typing import Any
 
 from celadon import _core, _messages
+from celadon._secrets import HiddenText, describe_type, describe_value
 
 NO_SERIALIZER = _messages.NoSerializer()
 SHORT_STRING_BYTES_MAX = 255  # in AMQP
 
 
 def _wrong(name: str, value: Any, needed: str) -> TypeError:
-    return TypeError(f'{name}={value!r}: expected {needed}')
+    return TypeError(f'{name}={describe_value(value)}: expected {needed}')
 
 
 def text(name: str, value: Any) -> None:
@@ -24,27 +25,19 @@ def text(name: str, value: Any) -> None:
 def short_string(name: str, value: Any) -> None:
     text(name, value)
     if '\0' in value or len(value.encode()) > SHORT_STRING_BYTES_MAX:
-        raise ValueError(f'{name}={value!r:.200}: must have at most {SHORT_STRING_BYTES_MAX} bytes, and no NUL character')
+        raise ValueError(f'{name}={describe_value(value)}: must have at most {SHORT_STRING_BYTES_MAX} bytes, and no NUL character')
 
 
-class _HiddenUrl(str):
-    def __repr__(self) -> str:
-        return '<transport URL>'
-
-
-def hide_url(value: Any) -> Any:
-    """Error trackers send the repr() of each variable in a traceback, and a URL has a password. So a public function first replaces its argument."""
-    return _HiddenUrl(str.__str__(value)) if isinstance(value, str) else value
-
-
-def url(value: str) -> str:
+def url(value: Any) -> str:
     """The transport's URL, with the name under which RabbitMQ lists the connections of this process."""
-    text('url', value)
+    if not isinstance(value, str):
+        raise TypeError(f'url={describe_type(value)}: expected a string with one URL, such as rabbit://user:password@host1,host2/vhost')
+    value = HiddenText(str.__str__(value))
     problem = _core.check_url(value)
     if problem:
         raise ValueError(f'URL: {problem}')
     if value.startswith('rabbit:') and 'processname=' not in value:
-        return _HiddenUrl(f'{value}{"&" if "?" in value else "?"}processname={_messages.process_name()}')
+        return HiddenText(f'{value}{"&" if "?" in value else "?"}processname={_messages.process_name()}')
     return value
 
 

@@ -17,6 +17,7 @@ from concurrent.futures import Future
 from typing import Any, Optional, TypeVar, cast
 
 from celadon import _decorators, _greenlets
+from celadon._secrets import describe_value
 
 F = TypeVar('F', bound=Callable[..., Awaitable[Any]])
 _queues: weakref.WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str], asyncio.Lock] = weakref.WeakValueDictionary()
@@ -70,7 +71,7 @@ def synchronized(name: str, lock_file_prefix: Optional[str] = None, external: bo
     """@lockutils.synchronized for an `async def`: the coroutine holds lock(name) until it returns. A plain function raises TypeError."""
     def decorate(function: F) -> F:
         if not inspect.iscoroutinefunction(function) and not _decorators.layers(function):
-            raise TypeError(f'{function!r} is not an `async def`: use @lockutils.synchronized for a plain function')
+            raise TypeError(f'{describe_value(function)} is not an `async def`: use @lockutils.synchronized for a plain function')
 
         @functools.wraps(function)
         async def locked(*arguments: Any, **named: Any) -> Any:

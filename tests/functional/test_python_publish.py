@@ -2,6 +2,7 @@
 """celadon.publish(), for code without asyncio."""
 
 import asyncio
+import collections
 import contextlib
 import http.client
 import inspect
@@ -14,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from parts import PATIENCE_S, poll, process
+from parts.proxy import AmqpProxy, cut_before, cut_inside, hold
 from parts.python_service import FOLDER, PYTHON, driver_environment
 from test_python_aio import aio, celadon, in_a_loop, run_program
 
@@ -162,17 +164,113 @@ def test_each_request_to_django_under_gunicorn_publishes_once(bus, url, options,
     assert sorted(payload for payload in take_payloads(bus) if payload != 'loaded') == list(range(100))
 
 
-def test_no_variable_in_a_traceback_shows_the_password():
-    """Error trackers send the repr() of each frame's variables."""
-    url = f'rabbit://user:secret-word@127.0.0.1:{process.free_port()}/'
+def test_a_publishing_daemon_thread_does_not_hold_up_the_exit(url):
+    """After each close, the exit waits until the thread has published again, so the thread wins every race."""
+    done = run_program(f'''
+import contextlib, threading, celadon.aio
+published = threading.Event()
+def send():
+    while True:
+        with contextlib.suppress(celadon.aio.MessagingException):
+            celadon.publish({url!r}, {QUEUE!r}, 1)
+            published.set()
+def release_and_wait(*arguments, release=celadon._bus.here().release, closes=iter(range(3))):
+    print('close', next(closes))
+    release(*arguments)
+    for _ in range(2):
+        published.clear()
+        published.wait()
+celadon._bus.here().release = release_and_wait
+threading.Thread(target=send, daemon=True).start()
+published.wait()''')
+    assert (done.returncode, done.stdout) == (0, 'close 0\n'), done.stderr
 
-    async def publish_in_a_coroutine():
-        celadon.publish(url, QUEUE, 17)
 
-    for fail in (lambda: celadon.publish(url, QUEUE, 17, timeout=0.05), lambda: celadon.publish(url, QUEUE, 1j),
-                 lambda: celadon.publish(f'wrong-{url}', QUEUE, 17), lambda: asyncio.run(publish_in_a_coroutine()),
-                 lambda: aio.connect(f'wrong-{url}'), lambda: aio.connect(url, concurrency=0)):
-        with pytest.raises((aio.MessagingException, RuntimeError, TypeError, ValueError)) as raised:
-            fail()
-        variables = repr([entry.locals for entry in raised.traceback if entry.frame.f_globals['__name__'].startswith('celadon')])
-        assert "'url'" in variables and 'secret-word' not in variables
+# --- Resending ---------------------------------------------------------------------------------
+
+@pytest.fixture
+def proxy(bus):
+    declare(bus)
+    with AmqpProxy(bus.broker.port) as proxy:
+        proxy.url = bus.url(port=proxy.port, kombu_reconnect_delay=0.01)
+        yield proxy
+        celadon._publisher._close_transports()
+
+
+@pytest.mark.brokers
+def test_each_order_arrives_under_one_id_although_connections_break(bus, proxy):
+    threads, orders = 8, [f'order-{number:03}' for number in range(200)]
+    cuts = [proxy.at('client', 'basic.publish body', cut, containing=order) for cut, order in ((cut_before, b'order-050'), (cut_inside, b'order-150'))]
+    with ThreadPoolExecutor(threads) as pool:
+        list(pool.map(lambda order: celadon.publish(proxy.url, QUEUE, order, timeout=PATIENCE_S), orders))
+    for cut in cuts:
+        cut.happened.wait_for(1)
+    ledger = collections.Counter((json.loads(message.body), message.properties['message_id']) for message in bus.empty(QUEUE))
+    assert sorted(order for order, _ in ledger) == orders
+    assert sum(ledger.values()) <= len(orders) + len(cuts) * threads
+
+
+@pytest.mark.parametrize('lost_confirms', [2, pytest.param(3, marks=pytest.mark.long)])
+@in_a_loop
+async def test_a_message_is_resent_at_most_twice_with_the_same_id(bus, proxy, lost_confirms):
+    proxy.at('broker', 'basic.ack', cut_before, times=lost_confirms)
+    async with aio.connect(proxy.url) as link:
+        with pytest.raises(aio.MessageDeliveryFailure) if lost_confirms > 2 else contextlib.nullcontext():
+            await link.publish(QUEUE, 17, timeout=None)
+    ids = [message.properties['message_id'] for message in bus.empty(QUEUE)]
+    assert (len(ids), len(set(ids))) == (3, 1)
+
+
+def test_an_unroutable_resend_does_not_claim_that_nothing_was_published(bus, proxy):
+    def unbind_and_cut(*arguments):
+        with bus.channel() as channel:
+            channel.queue_unbind(QUEUE, 'amq.topic', '#')
+        return cut_before(*arguments)
+
+    with bus.channel() as channel:
+        channel.queue_bind(QUEUE, 'amq.topic', '#')
+    proxy.at('broker', 'basic.ack', unbind_and_cut)
+    with pytest.raises(aio.MessageDeliveryFailure, match='may have arrived') as raised:
+        celadon.publish(proxy.url, 'order.paid', 17, exchange='amq.topic', timeout=PATIENCE_S)
+    assert not isinstance(raised.value, aio.MessageUndeliverable) and take_payloads(bus) == [17]
+
+
+@pytest.mark.long
+def test_the_timeout_ends_a_resend_and_withdraws_its_message(bus, proxy):
+    celadon.publish(proxy.url, QUEUE, 'before', timeout=PATIENCE_S)
+    proxy.at('client', 'basic.publish', cut_before)
+    reconnect = proxy.at('client', 'protocol', hold, times=100)
+    with pytest.raises(aio.MessageDeliveryFailure, match='the resend has failed'):
+        celadon.publish(proxy.url, QUEUE, 'timed out', timeout=3)
+    reconnect.release()
+    celadon.publish(proxy.url, QUEUE, 'after', timeout=PATIENCE_S)
+    assert take_payloads(bus) == ['before', 'after']
+
+
+# --- Strings and models ------------------------------------------------------------------------
+
+@in_a_loop
+async def test_a_string_that_was_meant_as_the_body_causes_one_warning_and_is_sent_as_json(monkeypatch, caplog):
+    twice, as_json, events = ['PUBLISH-JSON-TWICE'], ['PUBLISH-TEXT-AS-JSON'], asyncio.Queue()
+    async with aio.connect(f'memory://{uuid.uuid4()}') as link, link.worker(events.put, queue=QUEUE):
+        for payload, content_type, warnings in [
+                ('{"order": 17}', None, twice), (' []\n', 'application/json', twice), ('<a/>', 'text/xml', as_json), ('{}', 'application/x-ndjson', as_json),
+                ('17', None, []), ('[INFO] paid [17]', None, []), ('[' * 100_000, None, []), ('paid', 'Application/LD+JSON ; charset=utf-8', []),
+                (b'{}', 'text/plain', []), ({}, 'text/plain', [])]:
+            monkeypatch.setattr('celadon._publisher._warnings', set())
+            caplog.clear()
+            for _ in range(2):
+                await link.publish(QUEUE, payload, content_type=content_type)
+                assert (await events.get()).body == (payload if isinstance(payload, bytes) else json.dumps(payload).encode())
+            assert [line.split()[0] for line in caplog.messages if line.startswith('PUBLISH-')] == warnings, payload
+
+
+@in_a_loop
+async def test_the_error_for_a_pydantic_model_advises_a_form_that_consumers_get_as_a_dict():
+    pydantic = pytest.importorskip('pydantic')
+    model, events = pydantic.create_model('Order', order=(int, 17))(), asyncio.Queue()
+    async with aio.connect(f'memory://{uuid.uuid4()}') as link, link.worker(events.put, queue=QUEUE):
+        with pytest.raises(TypeError, match='Order cannot be sent: pass ') as raised:
+            await link.publish(QUEUE, model)
+        await link.publish(QUEUE, eval(str(raised.value).partition('pass ')[2].replace('its ', 'model.')))
+        assert (await events.get()).payload == {'order': 17}

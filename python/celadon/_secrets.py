@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Keeps passwords and tokens out of the package's logs, headers and exceptions.
+
+Design notes. The repr() of a program's object can show any secret, such as the request headers in aiohttp's errors. So the package describes such
+objects only with describe_error() and describe_value().
+
+Error trackers such as Sentry also send the repr() of each argument of a log record, and of each variable in a traceback. The filter of the logger
+`celadon` covers the exceptions that the package logs. hide_variables() and HiddenText cover the exceptions that the package raises."""
+from __future__ import annotations
+
+import functools
+import inspect
+import logging
+import numbers
+import re
+import traceback
+from collections.abc import Callable, Sequence
+from typing import Any, Optional, TypeVar, cast
+
+F = TypeVar('F', bound=Callable[..., Any])
+VALUE_CHARACTERS_MAX = 200
+URL_PASSWORD = re.compile(r'(://[^\s/:]*:)[^\s/]+@')
+MESSAGE_PACKAGES = 'celadon', 'json'  # whose variables hold whole messages, with the tokens of their contexts
+
+
+def _mask_urls(text: str) -> str:
+    return URL_PASSWORD.sub(r'\1***@', text)
+
+
+# --- Arguments ---------------------------------------------------------------------------------
+
+def describe_type(value: object) -> str:
+    """For an argument that is a secret even as a string."""
+    return 'None' if value is None else f'<{type(value).__name__}>'
+
+
+def _describe_item(value: object) -> str:
+    if isinstance(value, str):
+        return _mask_urls(repr(value))
+    if isinstance(value, (numbers.Number, type)) or inspect.isfunction(value):
+        return repr(value)
+    return describe_type(value)
+
+
+def describe_value(value: object) -> str:
+    """An invalid argument. Strings, numbers, classes, functions and lists of these are shown. Any other object shows only its type."""
+    text = f'[{", ".join(map(_describe_item, value))}]' if isinstance(value, (list, tuple)) else _describe_item(value)
+    return text[:VALUE_CHARACTERS_MAX]
+
+
+# --- Exceptions --------------------------------------------------------------------------------
+
+def members_of(error: BaseException) -> Sequence[BaseException]:
+    """The exceptions in an exception group, and none for another exception. Before Python 3.11, a package has the class of groups."""
+    is_group = any(kind.__name__ == 'BaseExceptionGroup' for kind in type(error).__mro__)
+    return getattr(error, 'exceptions', ()) if is_group else ()
+
+
+def _describe_argument(argument: object, error_text: str) -> Optional[str]:
+    """None: the exception's text does not show this argument."""
+    shown = repr(argument)
+    if isinstance(argument, BaseException):
+        return describe_error(argument) if shown in error_text or str(argument) in error_text else None
+    return shown if shown in error_text or isinstance(argument, str) and argument in error_text else None
+
+
+def _describe_arguments(error: BaseException) -> str:
+    if members := members_of(error):
+        return f'{getattr(error, "message", "")!r}, [{", ".join(map(describe_error, members))}]'
+    text = str(error)
+    arguments = [_describe_argument(argument, text) for argument in error.args]
+    if arguments and None not in arguments:
+        return ', '.join(map(str, arguments))
+    return repr(text) if text else ''
+
+
+def describe_error(error: BaseException) -> str:
+    """Like repr(), but with nothing that Python's own traceback would not show."""
+    try:
+        return _mask_urls(f'{type(error).__name__}({_describe_arguments(error)})')
+    except Exception:  # such as from an argument whose database session is closed
+        return type(error).__name__
+
+
+def text_of(error: BaseException) -> str:
+    """Like str(), which would show the repr() of `cause` in `Reject('invalid order', cause)`."""
+    try:
+        wraps_error = len(error.args) > 1 and any(isinstance(argument, BaseException) for argument in error.args)
+        return _mask_urls(_describe_arguments(error) if wraps_error else str(error))
+    except Exception:
+        return type(error).__name__
+
+
+# --- Error trackers ----------------------------------------------------------------------------
+
+class HiddenText(str):
+    """A string with a secret, such as a transport URL, that many functions have as a variable."""
+
+    def __repr__(self) -> str:
+        return '<hidden>'
+
+
+def hide_variables(function: F) -> F:
+    """A decorator for a plain function that gets secrets. A traceback keeps its lines, but has no variables from this call on."""
+    @functools.wraps(function)
+    def call(*arguments: Any, **options: Any) -> Any:
+        try:
+            return function(*arguments, **options)
+        except BaseException as error:
+            del arguments, options
+            traceback.clear_frames(error.__traceback__)
+            raise
+
+    return cast(F, call)
+
+
+def _filter_record(record: logging.LogRecord) -> bool:
+    """Replace each exception among the arguments with its text, and start the traceback at the program's first frame."""
+    if isinstance(record.args, tuple):
+        record.args = tuple(text_of(argument) if isinstance(argument, BaseException) else argument for argument in record.args)
+    if record.exc_info and record.exc_info[1] is not None:
+        _, error, where = record.exc_info
+        while where and str(where.tb_frame.f_globals.get('__name__')).partition('.')[0] in MESSAGE_PACKAGES:
+            where = where.tb_next
+        if not where:  # the package itself has failed, so the log needs its lines
+            record.exc_text = logging.Formatter().formatException(record.exc_info)
+        record.exc_info = type(error), error, where
+    return True
+
+
+logging.getLogger('celadon').addFilter(_filter_record)

@@ -1,0 +1,232 @@
+# SPDX-License-Identifier: Apache-2.0
+"""No password or token reaches a log, a header, an exception's text or an error tracker."""
+
+import asyncio
+import contextlib
+import dataclasses
+import json
+import logging
+import sys
+import traceback
+import uuid
+
+import oslo_messaging
+import pytest
+from oslo_config import cfg
+
+from parts import PATIENCE_S, FileBus, process
+from test_python_aio import aio, celadon, in_a_loop
+from test_python_casts import until
+
+SECRET = f'x{uuid.uuid4().hex}'  # not in the source lines that a traceback shows
+URL = f'rabbit://user:{SECRET}@127.0.0.1:1/'
+
+
+@dataclasses.dataclass
+class Settings:
+    token: str = SECRET
+
+
+class ApiError(Exception):
+    """Like aiohttp's errors, whose arguments have the request headers."""
+
+    def __str__(self):
+        return 'HTTP 503'
+
+
+class Context:
+    def to_dict(self):
+        return {'auth_token': SECRET}
+
+
+class Serializer(oslo_messaging.NoOpSerializer):
+    def deserialize_context(self, ctxt):
+        return Context()
+
+
+def report_of(error):
+    """The traceback, and the variables that an error tracker collects outside this file."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__) if frame.f_code.co_filename != __file__]
+    cause = error.__cause__ if error.__suppress_context__ else error.__context__
+    return f'{error!r} {error} {[dict(frame.f_locals) for frame in frames]} {report_of(cause) if cause else ""}'
+
+
+@pytest.fixture
+def sentry(caplog):
+    """The events of Sentry's SDK for all warnings and errors, as JSON. Neither these events nor the log may have the secret."""
+    sentry_sdk = pytest.importorskip('sentry_sdk')
+    events = []
+
+    def keep(event, hint):
+        events.append(json.dumps(event))
+
+    class Handler(logging.Handler):
+        def emit(self, record):
+            event = sentry_sdk.utils.event_from_exception(record.exc_info, client.options)[0] if record.exc_info else {}
+            client.capture_event({**event, 'logentry': {'message': record.msg, 'params': record.args}})
+
+    # sentry_sdk.init() would patch the process of all tests.
+    client = sentry_sdk.Client(transport=lambda event: None, before_send=keep, default_integrations=False)
+    logging.getLogger('celadon').addHandler(handler := Handler(logging.WARNING))
+    yield events
+    logging.getLogger('celadon').removeHandler(handler)
+
+
+def assert_reported_without_secret(words, *reports):
+    for report in map(str, reports):
+        assert words in report and SECRET not in report
+
+
+# --- The program's exceptions ------------------------------------------------------------------
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason='exception groups need Python 3.11')
+@in_a_loop
+async def test_a_dead_letter_describes_each_kind_of_exception_without_its_hidden_arguments(tmp_path):
+    async def handle(event):
+        raise cases[event.payload][0]
+
+    aiohttp = pytest.importorskip('aiohttp')
+    request = aiohttp.RequestInfo('http://api/', 'GET', {'Authorization': SECRET}, 'http://api/')
+    cases = [(aiohttp.ClientResponseError(request, (), status=503), '''ClientResponseError("503, message='', url='http://api/'")'''),
+             (ApiError(503, SECRET), "ApiError('HTTP 503')"),
+             (RuntimeError(ApiError(SECRET)), "RuntimeError(ApiError('HTTP 503'))"),
+             (RuntimeError('failed', ApiError(SECRET)), "RuntimeError('failed', ApiError('HTTP 503'))"),
+             (ExceptionGroup('tasks', [ApiError(SECRET), KeyError(1)]), "ExceptionGroup('tasks', [ApiError('HTTP 503'), KeyError(1)])"),
+             (aio.Reject(ApiError(SECRET)), 'HTTP 503'),
+             (aio.Reject('invalid', ApiError(SECRET)), "'invalid', ApiError('HTTP 503')"),
+             (OSError(f'503 for https://shop:{SECRET}@api/a@b'), "OSError('503 for https://shop:***@api/a@b')"),
+             (UnicodeDecodeError('ascii', SECRET.encode(), 0, 2, 'no'), '''UnicodeDecodeError("'ascii' codec can't decode bytes in position 0-1: no")'''),
+             *((error, repr(error)) for error in (KeyError('order'), OSError(28, 'full'), ValueError('a\nb'), ValueError({'a': 1}), TimeoutError()))]
+    bus = FileBus(tmp_path / 'bus.db')
+    async with aio.connect(bus.url()) as link, link.worker(handle, queue='orders', max_attempts=1, concurrency=1) as worker:
+        for number in range(len(cases)):
+            await link.publish('orders', number)
+        await until(lambda: worker.stats().dead_lettered == len(cases))
+    headers = [letter.headers['x-celadon-error'].removeprefix('attempt 1 has failed (max_attempts): ') for letter in bus.take('orders.dead')]
+    assert headers == [text for _, text in cases]
+
+
+@in_a_loop
+async def test_a_worker_reports_its_handler_and_its_serializer_without_secrets(sentry, caplog):
+    def fail(*arguments):
+        raise ApiError(SECRET)
+
+    serializer = Serializer()
+    serializer.deserialize_entity = fail
+    link = aio.connect(f'memory://{uuid.uuid4()}')
+    async with link, link.worker(fail, pool='handler'), link.worker(print, pool='serializer', serializer=serializer):
+        await link.notifier('shop').info({}, 'order.paid', 17)
+        await until(lambda: 'WORKER-RETRY' in caplog.text and 'the serializer cannot decode' in caplog.text)
+    assert_reported_without_secret('HTTP 503', caplog.text, sentry)
+
+
+@in_a_loop
+async def test_a_listener_and_its_health_check_report_a_failure_without_secrets(sentry, caplog):
+    async def read():
+        async for event in events:
+            async with event.process():
+                raise ApiError(SECRET)
+
+    async with aio.connect(f'memory://{uuid.uuid4()}') as link, link.notifications(auto_ack=False) as events:
+        await link.notifier('shop').info({}, 'order.paid', 17)
+        await asyncio.wait([asyncio.create_task(read())])
+        await until(lambda: 'a task has failed' in caplog.text)
+        with pytest.raises(aio.MessagingException) as raised:
+            await link.check_health(PATIENCE_S)
+    assert_reported_without_secret('HTTP 503', caplog.text, sentry, raised.value)
+
+
+@in_a_loop
+async def test_an_unreadable_event_is_logged_without_its_context(sentry, caplog, monkeypatch):
+    monkeypatch.setattr('celadon._messages.read', json.JSONDecoder(parse_int={}.pop).decode)  # like a number that is too long for Python
+    transport = oslo_messaging.get_notification_transport(cfg.CONF, 'celadon+memory://unreadable/')
+    async with aio.connect('memory://unreadable/') as link, link.notifications():
+        message = {'message_id': 'order-17', 'event_type': 'order.paid', 'priority': 'INFO', 'payload': 17}
+        transport._send_notification(oslo_messaging.Target(topic='notifications.info'), Context(), message, 2)
+        await until(lambda: 'cannot be read' in caplog.text)
+    transport.cleanup()
+    assert_reported_without_secret('order-17', caplog.text, sentry)
+
+
+class Agent:
+    async def fail(self, ctxt):
+        raise ApiError(Settings())
+
+
+@in_a_loop
+async def test_a_failed_call_shows_the_token_of_its_context_on_neither_side(sentry, caplog):
+    async with aio.connect(f'memory://{uuid.uuid4()}') as link, link.server('agent', 'host-1', [Agent()], serializer=Serializer()):
+        for arguments, words in ({}, 'HTTP 503'), ({'unknown': 1}, 'unexpected keyword'):
+            with pytest.raises(aio.RemoteError) as raised:
+                await link.client('agent').call(Context(), 'fail', **arguments)
+            assert_reported_without_secret(words, caplog.text, sentry, report_of(raised.value))
+    assert ', in fail\n' in caplog.text and ', in _handle\n' in caplog.text
+
+
+@pytest.mark.filterwarnings('ignore:Cannot convert')  # oslo.serialization warns with either driver
+def test_the_driver_reports_a_failed_coroutine_without_secrets(sentry, caplog):
+    transport = oslo_messaging.get_rpc_transport(cfg.CONF, f'celadon+memory://{uuid.uuid4()}')
+    target = oslo_messaging.Target(topic='agent', server='host-1')
+    server = oslo_messaging.get_rpc_server(transport, target, [Agent()], executor='threading', serializer=Serializer())
+    with contextlib.ExitStack() as stack:
+        server.start()
+        for end in transport.cleanup, server.wait, server.stop:
+            stack.callback(end)
+        with pytest.raises(oslo_messaging.RemoteError):
+            oslo_messaging.RPCClient(transport, target).call(Context().to_dict(), 'fail')
+    assert_reported_without_secret('HTTP 503', caplog.text, sentry)
+
+
+def test_an_exception_that_is_logged_as_an_argument_reaches_the_tracker_as_text(sentry):
+    logging.getLogger('celadon').error('failed: %s', ApiError(SECRET))
+    assert_reported_without_secret('HTTP 503', sentry)
+
+
+# --- The program's arguments -------------------------------------------------------------------
+
+def test_an_error_for_a_url_shows_no_password():
+    for url, words in [(URL.encode(), 'url=<bytes>'), ([URL, URL], 'one URL, such as'), (Settings(), 'url=<Settings>'), (f'{URL};{URL}', 'a list of URLs'),
+                       (f'wrong-{URL}', 'unsupported scheme'), (f'{URL}\0', 'null')]:
+        for fail in (lambda: aio.connect(url), lambda: celadon.publish(url=url, queue='orders', payload=17)):
+            with pytest.raises((TypeError, ValueError)) as raised:
+                fail()
+            assert_reported_without_secret(words, report_of(raised.value))
+
+
+@in_a_loop
+async def test_a_failed_send_shows_no_password_and_no_token():
+    async def open_bus(url, **options):
+        async with aio.connect(url, **options):
+            pass
+
+    def publish(payload, **options):
+        celadon.publish(url, 'orders', payload, headers=headers, **options)
+
+    url, headers = f'rabbit://user:{SECRET}@127.0.0.1:{process.free_port()}/', {'Authorization': SECRET}
+    async with aio.connect(url) as link:
+        for fail, words in [(lambda: asyncio.to_thread(publish, 17, timeout=0.01), 'MessagingTimeout'),
+                            (lambda: asyncio.to_thread(publish, 1j), 'cannot be sent'),
+                            (lambda: publish(17), 'would block'),
+                            (lambda: link.publish('orders', 17, headers=headers, timeout=0.01), 'MessagingTimeout'),
+                            (lambda: link.publish('orders', 17, headers=f'Authorization: {SECRET}'), 'headers=<str>'),
+                            (lambda: link.client('agent').cast(Context(), 'add', number=1j), 'cannot be sent'),
+                            (lambda: open_bus(url, concurrency=0), 'concurrency=0'),
+                            (lambda: open_bus(f'{url}?ssl=true&ssl_ca_file=/missing&processname=shop'), '/missing')]:
+            with pytest.raises(Exception) as raised:
+                await fail()
+            assert_reported_without_secret(words, report_of(raised.value))
+        await asyncio.to_thread(celadon._publisher._close_transports)
+
+
+@in_a_loop
+async def test_an_error_for_an_invalid_argument_names_only_the_type_of_an_object():
+    wrong = Settings()
+    async with aio.connect('memory://') as link:
+        options = 'queue', 'quorum', 'exchange', 'keys', 'timeout', 'retry_queue', 'failure_pause', 'max_attempts', 'handler'
+        for fail in (*(lambda name=name: link.worker(**{'handler': print, 'queue': 'orders', name: wrong}) for name in options),
+                     lambda: link.server('agent', 'host-1', wrong), lambda: link.client('agent', serializer=wrong), lambda: link.client('agent', version=wrong),
+                     lambda: link.client('agent').cast(wrong, 'add'), lambda: link.notifier('shop', topics=[URL, wrong]),
+                     lambda: link.publish('orders', {'settings': wrong}), lambda: celadon.synchronized('stock')(wrong)):
+            with pytest.raises((TypeError, ValueError)) as raised:
+                await fail()
+            assert_reported_without_secret('Settings', raised.value)
