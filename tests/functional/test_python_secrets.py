@@ -230,3 +230,15 @@ async def test_an_error_for_an_invalid_argument_names_only_the_type_of_an_object
             with pytest.raises((TypeError, ValueError)) as raised:
                 await fail()
             assert_reported_without_secret('Settings', raised.value)
+
+
+def test_an_error_for_an_oslo_configuration_shows_no_password(tmp_path):
+    for url, words in [(f'{URL}?ssl=true;{URL}', 'one URL'), (f'{URL};{URL}', 'one URL'), (f'rabbit://user:a@localhost,{URL}', 'one URL'),
+                       (f'{URL[:-1]};{URL}', 'one URL'), (f'rabbit://user:{SECRET}/a@localhost/', '%XX'), (f'rabbit://user:a${SECRET}@localhost/', '%XX')]:
+        for group in 'DEFAULT', 'oslo_messaging_notifications':
+            (tmp_path / 'agent.conf').write_text(f'[{group}]\ntransport_url = {url}\n')
+            conf = cfg.ConfigOpts()
+            conf([], default_config_files=[str(tmp_path / 'agent.conf')])
+            with pytest.raises(ValueError) as raised:
+                aio.connect(conf=conf)
+            assert_reported_without_secret(words, report_of(raised.value))
