@@ -47,8 +47,11 @@ spec:
           volumeMounts:
             - {name: configuration, mountPath: /etc/celadon, readOnly: true}
             - {name: secrets, mountPath: /run/credentials, readOnly: true}
+            - {name: replay, mountPath: /var/tmp} # for the temporary file of a long replay
       volumes:
         - name: configuration
           configMap: {name: celadon}
         - name: secrets
           secret: {secretName: celadon}
+        - name: replay
+          emptyDir: {}

@@ -61,6 +61,11 @@ def test_events_are_delivered_probes_answer_and_sigterm_lets_requests_end(bus, a
     assert bus.queue('celadon')[:2] == (0, 0)
 
 
+@pytest.mark.parametrize('user', ['65532:65532', '1000770000'])
+def test_the_directory_of_a_long_replay_is_writable(podman, user):
+    podman.run('--read-only=false', f'--user={user}', 'celadon', 'notify', '--url', 'bus:///var/tmp/bus.db', 'written', '{}')
+
+
 def test_what_has_not_ended_in_time_goes_back(bus, api, start_container):
     config = configuration(bus, api).replace('drain: 30s', 'drain: 200ms')
     container = start_container(config, secrets=SECRETS).ready()
