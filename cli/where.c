@@ -196,7 +196,7 @@ static void print_all(const job *j)
                         cli_say(&cli_bridge_where, "queue %s: %s", bridge_json_member(queue, "queue"),
                                 bridge_json_member(queue, "error"));
         }
-        cli_say_reordered(&cli_bridge_where, &j->where.reordered);
+        cli_say_side_effects(&cli_bridge_where, &j->where.report);
         if (j->where.unseen > 0)
                 cli_say(&cli_bridge_where,
                         "%" PRIu64

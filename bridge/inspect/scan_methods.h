@@ -5,18 +5,17 @@
 #define CELADON_BRIDGE_SCAN_METHODS_H
 
 #include "bridge/inspect/scan.h"
+#include "bridge/inspect/scan_bounds.h"
 
 #include <celadon/consumer.h>
 
 enum {
         SCAN_PUBLISHES_MAX = 128,
         SCAN_CONSUMERS_MAX = 1000,
-        SCAN_BYTES_MAX = 64 * 1024 * 1024,
         SCAN_POLL_MS = 250,
         SCAN_RETURNS_MS = 2000,         /* for moved messages to fail and return to the queue */
         SCAN_MISSING_MS = 10 * 1000,    /* for messages that were counted, and are no longer ready */
         SCAN_SILENT_MS_MAX = 30 * 1000, /* for any response of the broker */
-        SCAN_PASS_MS_MAX = 20 * 60 * 1000,
 };
 
 /* The state of a pass that both methods have. */
@@ -29,12 +28,14 @@ typedef struct scan_pass {
         cel_time late;       /* when the pass ends with BRIDGE_SCAN_LATE */
 
         uint64_t counted, visited; /* the queue's messages at the start, and those that have arrived */
+        uint64_t requeued;         /* by scan_by_requeueing() */
         uint64_t
                 ready_after; /* the ready messages that a quorum queue must have after the pass; 0: not checked */
         bool has_rival;      /* the queue has another consumer */
         bool was_requeued_often; /* a message's delivery count is near the usual limits of policies */
 
-        int end; /* the result, as soon as that is not 0 */
+        int end;         /* the result, as soon as that is not 0 */
+        bool has_failed; /* by an error other than a cancellation, so the broker may not respond */
         char problem[512];
 } scan_pass;
 
@@ -44,6 +45,9 @@ int scan_by_republishing(cel_ctx *ctx, scan_pass *pass);
 
 /* Set the pass's result. The first error wins, and otherwise the first result. */
 void scan_note_end(cel_ctx *ctx, scan_pass *pass, int end);
+
+/* Add a side effect to the report. A pass calls this function at most once for each effect. */
+void scan_note_effect(const scan_pass *pass, bridge_side_effect effect);
 
 /* Call `visit`. A pass that already has a result keeps the message instead. */
 int scan_visit(cel_ctx *ctx, const scan_pass *pass, const cel_message *message, uint64_t position);

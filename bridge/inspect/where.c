@@ -104,7 +104,7 @@ static int search_queue(cel_ctx *ctx, search *s, const bridge_queue_use *use, ce
                                                        .no_delivery_limit = s->where->no_delivery_limit,
                                                        .visit = look_at,
                                                        .arg = s,
-                                                       .reordered = &s->where->reordered});
+                                                       .report = &s->where->report});
         s->where->looked_at += s->seen;
         if (r != 0 && state.messages > s->seen)
                 s->where->unseen += state.messages - s->seen;

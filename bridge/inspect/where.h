@@ -22,7 +22,7 @@ typedef struct bridge_where {
         json_t *waiting;
         /* Counts of dead letters and parked events. `unseen` were skipped, because the search ended early or a queue has an `error`. */
         uint64_t looked_at, unseen;
-        bridge_reordered reordered;
+        bridge_scan_report report;
 } bridge_where;
 
 /* Search the queues at all brokers.

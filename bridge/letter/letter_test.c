@@ -318,8 +318,25 @@ TEST(a_time_is_a_date_or_so_long_ago)
         check_time("2026-11-24.12", -1);
         check_time("26-11-24", -1);
         check_time("01-02-03", -1);
-        check_time("2026-11-24T12:00:00+01:00", -1);
         check_time("", -1);
+}
+
+TEST(a_time_can_have_an_offset_from_utc)
+{
+        check_time("2026-11-24T13:00:00+01:00", NOON_MS);
+        check_time("2026-11-24T12:00:00+00:00", NOON_MS);
+        check_time("2026-11-24T08:30-03:30", NOON_MS);
+        check_time("2026-11-25T01:45:00+1345", NOON_MS);
+        check_time("2026-11-24 07:00:00-05", NOON_MS);
+        check_time("2026-11-24 13:00:00 +0100", NOON_MS);
+        check_time("2026-11-24T13:00:00,250000000+01:00", NOON_MS + 250);
+        check_time("2026-11-24-05", -1);
+        check_time("2026-11-24T12:00+1", -1);
+        check_time("2026-11-24T12:00+01:", -1);
+        check_time("2026-11-24T12:00+01:60", -1);
+        check_time("2026-11-24T12:00+24:00", -1);
+        check_time("2026-11-24T12:00+01:00Z", -1);
+        check_time("2026-11-24T12:00 CET", -1);
 }
 
 TEST(what_is_replayed_is_the_event_that_it_was_with_no_attempts)

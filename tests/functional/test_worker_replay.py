@@ -137,7 +137,7 @@ def test_messages_that_arrive_before_the_confirmation_are_not_purged(bus, limit)
 
 
 @pytest.mark.long
-def test_large_messages_without_a_date_are_replayed_although_they_are_fetched_twice(bus, rng):
+def test_large_messages_without_a_date_are_replayed_beyond_the_memory_bound(bus, rng):
     declare(bus, DEAD, None)
     old = [str(number) for number in range(7)]
     for name in old:
@@ -155,6 +155,7 @@ def test_a_retry_without_a_date_stays_while_its_queue_has_a_consumer(bus):
         channel.basic_consume(RETRY, callback=lambda message: None)
         lines, errors = run(bus, RETRY, *PURGE, '--all', status=1)
     assert lines == [{'purged': 2, 'others': 1}] and 'stop all of its workers' in errors
+    assert 'whose node was lost' in errors and '1 of the matching messages may have arrived after' in errors
 
 
 # --- Guards ---
@@ -164,7 +165,8 @@ def test_only_a_dead_letter_queue_or_a_retry_queue_is_accepted(bus):
     declare(bus, DEAD, None)
     bus.publish(b'live', exchange='', key=QUEUE)
     for words, queue in itertools.product([[*PURGE, '--all'], REPLAY], [QUEUE, '.dead', 'orders.dead.old', 'celadon.dead.orders']):
-        assert 'NAME.dead or NAME.retry' in run(bus, queue, *words, status=64)[1]
+        errors = run(bus, queue, *words, status=64)[1]
+        assert 'NAME.dead or NAME.retry' in errors and 'bus move' in errors
     for words in PURGE, [*PURGE[:2], '--all'], [*PURGE, '--file', '/dev/null'], [*REPLAY, '--file', '/dev/null'], [*REPLAY, 'bridge.yaml']:
         run(bus, DEAD, *words, status=64)
     assert len(bus.empty(QUEUE)) == 1
@@ -180,11 +182,51 @@ def test_a_replay_does_not_create_its_destination(bus):
 @pytest.mark.long
 def test_no_header_chooses_the_destination(bus):
     declare(bus, DEAD, None)
-    headers = {'x-celadon-origin-worker': 'other', 'x-celadon-origin-queue': 'other', 'x-celadon-route': 'other', 'CC': ['other']}
+    headers = {'x-celadon-origin-worker': 'other', 'x-celadon-origin-queue': 'other', 'CC': ['other']}
     bus.publish(b'{}', exchange='', key=DEAD, **DEAD_0_9, **headers)
     bus.bind_queue('other', 'shop', [], durable=True)
     run(bus, DEAD, *REPLAY, '--limit', '1')
     assert (len(bus.empty(QUEUE)), bus.empty('other')) == (1, [])
+
+
+@pytest.mark.parametrize('flags', [['--dry-run'], pytest.param(['--list'], marks=pytest.mark.long)])
+def test_the_dead_letters_of_a_route_with_another_source_stay(bus, flags):
+    declare(bus, DEAD, None)
+    of_route = DEAD_0_9 | {'x-celadon-route': 'refunds', 'x-celadon-origin-queue': 'refunds'}
+    letters = {'other route': of_route, 'republished before': of_route | {'x-celadon-origin-worker': 'refunds'},
+               'own route': of_route | {'x-celadon-origin-queue': QUEUE}, 'passed on to the worker': of_route | ORIGIN}
+    for name, headers in letters.items():
+        bus.publish(b'{}', exchange='', key=DEAD, properties={'message_id': name}, **headers)
+    (*listed, totals), errors = run(bus, DEAD, *REPLAY, *flags, status=1)
+    assert sorted(line['message_id'] for line in listed) == list(letters)[2:]
+    assert totals['failed'] == errors.count('replay CONFIG.yaml --route') == 2
+    if flags == ['--list']:
+        assert take_ids(bus, QUEUE) == list(letters)[2:]
+        assert [message.properties['message_id'] for message in bus.take(DEAD, 2)] == list(letters)[:2]
+
+
+# --- Selecting ---
+
+
+@pytest.mark.parametrize('words', [PURGE, [*REPLAY, '--dry-run']])
+def test_each_key_that_selects_nothing_is_named(bus, words):
+    declare(bus, DEAD, None)
+    fill(bus, DEAD)
+    _, errors = run(bus, DEAD, *words, '--reason', 'rejected', '--key', 'typo\033[2J', '--key', '0.11/old/0', '--key', 'broker/old/0')
+    typo, other_reason = errors.splitlines()
+    assert '"typo' in typo and '\033' not in typo and '"broker/old/0"' in other_reason
+
+
+def test_the_limits_of_a_worker_are_reasons_also_for_the_dead_letters_of_0_11(bus):
+    declare(bus, DEAD, None)
+    errors = {'max_attempts': 'attempt 12 has failed (max_attempts): down', 'rejected': 'the order exceeds max_attempts',
+              'delivery_limit': '15 deliveries have ended without a result, as in a crash loop (fixed limit)'}
+    for error in errors.values():
+        bus.publish(b'{}', exchange='', key=DEAD, **KINDS[DEAD]['0.11'] | {'x-celadon-error': error})
+    for reason, error in errors.items():
+        poll(lambda: bus.queue(DEAD).ready == 3, 'the dead letters')
+        expected = list(errors.values()) if reason == 'rejected' else [error]
+        assert [line['error'] for line in run(bus, DEAD, *LIST, '--reason', reason)[0]] == expected
 
 
 # --- Dates and attempts ---
@@ -273,6 +315,6 @@ def test_a_worker_begins_a_replayed_event_at_attempt_1(bus):
         for rounds, words in enumerate([None, ['bridge', *REPLAY, '--queue', DEAD], ['bus', 'move', DEAD, QUEUE]], 1):
             assert not words or run_program(*words, '--url', bus.url()).returncode == 0
             poll(lambda: sum('NOTIFICATION-DEAD-LETTER' in line for line in site.worker.log.items()) == rounds, 'the dead letter')
-            (line,), _ = run(bus, DEAD, *LIST)
+            (line,), _ = run(bus, DEAD, *LIST, '--reason', 'max_attempts')
             first_failures.add(line['first_failure'])
             assert (line['attempts'], site.count('attempt')[name], len(first_failures)) == (2, 2 * rounds, rounds)
