@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Commands that only read the queue of a worker or a route bring no event nearer to a dead letter, or else they say so."""
+
+import json
+
+import pytest
+
+from parts import bridge_config, poll, route, run_program
+from parts.recovery_queue import TYPES, RecoveryQueue
+from parts.worker_site import DEAD, QUEUE, RETRY, WorkerSite, publish_with_pika
+
+pytestmark = pytest.mark.brokers
+
+CHANGED, COUNTED, RESET = 'see the changed key', 'has not reset them', 'has reset the'
+
+
+def look(bus, queue, *words, url=None):
+    done = run_program('bridge', 'dead-letters', *(words or ['summary']), '--json', '--queue', queue, '--url', url or bus.url())
+    assert done.returncode in (0, 1), done.stderr
+    return [json.loads(line) for line in done.stdout.splitlines()], done.stderr
+
+
+def declare(bus, queue, kind):
+    bus.bind_queue(queue, 'shop', ['order.#'], durable=True, arguments=TYPES[kind])
+
+
+# --- Routing keys ---
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('queue', [QUEUE, RETRY])
+def test_a_worker_sees_the_original_routing_key_of_a_republished_event(bus, queue):
+    declare(bus, queue, 'republished')
+    bus.publish(b'{"name": "rejected-1"}', exchange='shop', key='order.paid')
+    for is_first in True, False:
+        lines, errors = look(bus, queue, 'list', '--match', 'routing_key eq order.paid')
+        assert len(lines) == 1 and (CHANGED in errors) == is_first
+    with WorkerSite(bus, 'C', []) as site:
+        site.start()
+        site.wait_for_log('NOTIFICATION-DEAD-LETTER')
+        headers = bus.take(DEAD, 1)[0].headers
+    assert (headers['x-celadon-origin-exchange'], headers['x-celadon-origin-routing-key']) == ('shop', 'order.paid')
+
+
+@pytest.mark.parametrize('queue', [QUEUE, pytest.param(DEAD, marks=pytest.mark.long)])
+def test_a_route_treats_a_republished_event_like_its_original(bus, api, start_bridge, queue):
+    declare(bus, queue, 'republished')
+    bus.publish(b'{}', exchange='shop', key='order.paid', properties={'message_id': 'order-17'})
+    assert CHANGED in look(bus, queue)[1]
+    bus.publish(b'{}', exchange='shop', key='order.paid', properties={'message_id': 'order-17'})
+    api.hold().answer(422, 422)
+    start_bridge(bridge_config(bus.url(), route(api.url + '/{exchange}/{routing_key}', 'orders', match=None, **{'from': {'queue': queue}})))
+    first, second = api.requests.wait_for(2)
+    assert first.path == second.path and first.path.endswith('/shop/order.paid')
+    assert first.key == second.key
+    for letter in bus.take('celadon.dead.orders', 2):
+        assert [letter.headers[f'x-celadon-origin-{name}'] for name in ('exchange', 'routing-key', 'queue')] == ['shop', 'order.paid', queue]
+
+
+# --- Delivery counts ---
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('queue, language', [(RETRY, 'Python'), (QUEUE, 'C')])
+def test_random_looks_beside_a_worker_lose_and_dead_letter_no_event(bus, rng, queue, language):
+    """The events wait in the retry queue during an outage, or in the source queue behind hanging handlers."""
+    with WorkerSite(bus, language, [publish_with_pika]) as site:
+        site.begin_outage()
+        site.start(quorum=True, timeout=1000)
+        site.publish(['hanging' if queue == QUEUE else 'good'] * 100)
+        poll(lambda: bus.queue(queue).ready > 50, 'waiting events')
+        errors = ''
+        for _ in range(17):
+            site.publish(['good'] * rng.randrange(3))
+            errors += look(bus, queue, *rng.choice([['summary'], ['list'], ['show', '--limit', '1'], ['export', '--limit', '30']]))[1]
+        assert RESET in errors
+        site.kill()
+        site.repair()
+        site.start()
+        assert site.finish() <= 10  # the kill can duplicate the events that the worker holds
+
+
+def test_a_look_at_a_workers_queue_warns_with_no_delivery_limit(bus):
+    declare(bus, QUEUE, 'requeued')
+    bus.publish(b'{}', exchange='shop', key='order.paid')
+    assert look(bus, QUEUE, 'list', '--no-delivery-limit')[1] == ''
+    declare(bus, RETRY, 'requeued')
+    assert COUNTED in look(bus, QUEUE, 'list', '--no-delivery-limit')[1]
+    assert look(bus, QUEUE, 'list')[1] == ''
+    assert bus.take(QUEUE, 1)[0].routing_key == 'order.paid'
+
+
+@pytest.mark.long
+def test_a_look_warns_if_the_user_may_not_reset_the_counts(bus):
+    with RecoveryQueue(bus, QUEUE, 'requeued') as queue:
+        queue.publish(3)
+        queue.requeue(8)
+        assert COUNTED in look(bus, DEAD, url=bus.url(bus.add_user(['.*', '', '.*'])))[1]
+        assert look(bus, DEAD)[1] == ''
+        assert not any(message.headers.get('x-delivery-count') for message in bus.take(DEAD, 3))
+
+
+@pytest.mark.long
+def test_a_look_beside_a_consumer_that_is_not_a_worker_warns_and_republishes_nothing(bus):
+    with RecoveryQueue(bus, QUEUE, 'requeued') as queue, bus.channel() as channel:
+        queue.publish(5)
+        queue.requeue(8)
+        channel.basic_qos(0, 1, False)
+        channel.basic_consume(DEAD, callback=lambda message: None)
+        errors = look(bus, DEAD, 'list', '--limit', '1')[1]
+        assert COUNTED in errors and 'other consumer, later messages may have overtaken' in errors
+        assert queue.take(DEAD, 4) == queue.ids[1:]
+
+
+@pytest.mark.long
+def test_a_crash_loop_ends_after_a_look_has_reset_its_count(bus):
+    with WorkerSite(bus, 'C', [publish_with_pika]) as site:
+        site.start(quorum=True)
+        site.stop()
+        name, = site.publish(['crashing'])
+        for crashes in range(1, 8 + 15 + 1):
+            site.launch()
+            poll(lambda: site.count('attempt')[name] == crashes and bus.queue(QUEUE).ready == 1, 'the crash')
+            assert crashes != 8 or RESET in look(bus, QUEUE)[1]
+        site.launch()
+        site.wait_for_log('NOTIFICATION-DEAD-LETTER')
+        assert len(look(bus, DEAD, 'list', '--reason', 'delivery_limit')[0]) == 1

@@ -1,0 +1,266 @@
+# SPDX-License-Identifier: Apache-2.0
+"""One random sequence of dead-letter commands, whose results are compared with a list.
+
+The seed fixes the queue and the commands, but not the timing. Reading a queue changes its state, so only later commands and the final audit
+observe the order. The cause of a failure can therefore be an earlier command in `history`."""
+
+import contextlib
+import dataclasses
+import json
+import os
+import pathlib
+import random
+import signal
+import subprocess
+import time
+from collections import Counter, namedtuple
+
+from . import process
+from .proxy import AmqpProxy, cut_before, hold
+from .rabbitmq import PASSWORD, USER
+from .recovery_queue import BYTES_MAX, PREFETCH_MAX, TYPES, RecoveryQueue, small_program
+from .waiting import PATIENCE_S, poll
+
+DUPLICATES_MAX = 129  # the manual's cost of a kill or a lost connection
+ORDER_WARNING = 'may have overtaken'
+WORDS = {
+    'list': ['dead-letters', 'list'],
+    'show': ['dead-letters', 'show'],
+    'export': ['dead-letters', 'export'],
+    'dry run': ['replay', '--dry-run'],
+    'replay': ['replay', '--list'],
+    'purge': ['dead-letters', 'purge', '--list', '--yes'],
+}
+
+Result = namedtuple('Result', 'status lines errors arrived was_hit')
+
+
+@dataclasses.dataclass
+class Conditions:
+    """The circumstances of one command."""
+    arrival_gap_s: float = 0  # between new dead letters; 0: no arrivals
+    fault: str = ''
+    environment: dict = dataclasses.field(default_factory=dict)
+
+
+def ids_of(lines):
+    return [name for line in lines if (name := line.get('message_id') or line.get('idempotency_key'))]
+
+
+def require_equal(what, found, expected):
+    assert found == expected, f'{what}:\n{found}\ninstead of\n{expected}'
+
+
+class Sequence(contextlib.ExitStack):
+    """With a `cluster`, the test's own client uses the first node. With `loses_node`, the last command meets the loss of another node."""
+
+    def __init__(self, bus, seed, *, cluster=None, loses_node=False, is_slow=False):
+        super().__init__()
+        self.random = random.Random(seed)
+        pick = self.random.choice
+        self.bus, self.cluster, self.loses_node, self.is_slow = bus, cluster, loses_node, is_slow
+        kinds = ['requeued', 'requeued', 'republished'] if cluster or is_slow else ['requeued', *TYPES]
+        self.kind = kinds[seed % len(kinds)]
+        self.length = int(PREFETCH_MAX * pick([0.1, 0.5, 1, 1.3, 2, 3.5])) + pick([-1, 0, 1])
+        self.arrival_gaps = [0.002] if is_slow else pick([[0], [0, 0.002, 0.05]])
+        self.node = pick(cluster.nodes[1:]) if cluster else bus.broker
+        shape = {'of_route': pick([True, True, False]), 'priorities': pick([(None,), (None,), (None, 1, 9)]),
+                 'mean_bytes': 100 if is_slow else int(BYTES_MAX * pick([0.1, 0.9, 3, 10]) / self.length)}
+        self.history = [f'seed {seed}: {self.kind}, {self.length} dead letters, {shape}']
+        self.queue = self.enter_context(RecoveryQueue(bus, f'model-{seed}', self.kind, leader=cluster and cluster.nodes[1], **shape))
+        self.proxy = self.enter_context(AmqpProxy(self.node.port))
+        self.folder = pathlib.Path(process.make_folder())
+
+    # --- Running a command ---
+
+    def _name_queue(self, port):
+        url = f'rabbit://{USER}:{PASSWORD}@127.0.0.1:{port}/{self.bus.name}'
+        if not self.queue.of_route:
+            return ['--queue', self.queue.name, '--url', url]
+        route = {'name': 'model', 'from': {'queue': self.queue.source}, 'to': {'url': 'http://127.0.0.1:1/'}, 'dead_letter': {'queue': self.queue.name}}
+        path = self.folder / 'bridge.yaml'
+        path.write_text(json.dumps({'transport': url, 'routes': [route]}))
+        return [path]
+
+    def _plant(self, fault):
+        """The fault begins at the delivery or the publish of a random dead letter."""
+        frame = self.random.choice([('broker', 'basic.deliver header')] * 2 + [('client', 'basic.publish header')])
+        name = self.queue.ids[int(self.random.random() * len(self.queue.ids))].encode()
+        return self.proxy.at(*frame, cut_before if fault == 'lost connection' else hold, containing=bytes([len(name)]) + name)
+
+    def _strike(self, fault, running):
+        if fault.startswith('SIG'):
+            running.send_signal(signal.Signals[fault])
+        elif fault == 'lost leader':
+            self.cluster.nodes[1].kill()
+        elif fault == 'lost node':
+            self.node.kill()
+
+    def run(self, words, conditions, last_words=()):
+        before = len(self.queue.ids)
+        rule = self._plant(conditions.fault) if conditions.fault else None
+        command = [small_program(), 'bridge', *words, '--json', *self._name_queue(self.proxy.port if rule else self.node.port), *last_words]
+        with open(self.folder / 'output', 'w+', encoding='utf-8') as output, open(self.folder / 'errors', 'w+', encoding='utf-8') as errors:
+            running = process.spawn(command, stdin=subprocess.DEVNULL, stdout=output, stderr=errors, env=os.environ | conditions.environment)
+            self.callback(process.end, running)
+            deadline = time.monotonic() + 4 * PATIENCE_S
+            while not process.wait_end(running, conditions.arrival_gap_s or 0.02):
+                assert time.monotonic() < deadline, f'{words} has not ended'
+                if rule and len(rule.happened) > 0 and not rule.released.is_set():
+                    self._strike(conditions.fault, running)
+                    rule.release()
+                if conditions.arrival_gap_s and len(self.queue.ids) - before < PREFETCH_MAX:
+                    self.queue.publish(1)
+            output.seek(0)
+            errors.seek(0)
+            lines = [json.loads(line) for line in output if line.endswith('\n')]
+            result = Result(running.wait(), lines, errors.read(), len(self.queue.ids) - before, rule and len(rule.happened) > 0)
+        if rule:
+            rule.cancel()
+            rule.release()
+        self.history.append(f'{" ".join(map(str, words))}: {conditions}: {before} + {result.arrived}: status {result.status} {result.errors.strip()}')
+        assert 'Sanitizer' not in result.errors and 'runtime error' not in result.errors
+        assert result.arrived or result.was_hit or ORDER_WARNING not in result.errors, 'a warning without a cause'
+        return result
+
+    def follow(self, result):
+        """Wait for the remaining dead letters. After a warning, learn their new order."""
+        self.queue.wait_until_ready()
+        if ORDER_WARNING in result.errors:
+            ids = ids_of(self.run(WORDS['list'], Conditions()).lines)
+            require_equal('after the warning', sorted(ids), sorted(self.queue.ids))
+            self.queue.ids = ids
+
+    # --- The steps ---
+
+    def select(self, ids, status):
+        return [name for name in ids if str(self.queue.letters[name].status).startswith(status.rstrip('x'))]
+
+    def require_first(self, what, ids, candidates):
+        for found, expected in zip(self.queue.by_priority(ids), self.queue.by_priority(candidates)):
+            require_equal(what, found, expected[:len(found)])
+
+    def take_replayed(self):
+        return self.queue.take(self.queue.source, self.queue.count(self.queue.source))
+
+    def remove(self, ids):
+        self.queue.ids = [name for name in self.queue.ids if name not in ids]
+
+    def check_summary(self, conditions):
+        old = Counter(self.queue.letters[name].status for name in self.queue.ids)
+        result = self.run(['dead-letters', 'summary'], conditions)
+        counts = Counter({line['status']: line['count'] for line in result.lines})
+        assert result.status == 0 and old <= counts <= Counter(self.queue.letters[name].status for name in self.queue.ids), counts
+        self.follow(result)
+
+    def check_where(self, conditions):
+        name = self.queue.ids[int(self.random.random() * len(self.queue.ids))]
+        result = self.run(['where'], conditions, [name])
+        require_equal('found', [line['key'] for line in result.lines if line['place'] == 'dead_letter'], [name])
+        self.follow(result)
+
+    def check_selection(self, verb, status, limit, conditions):
+        """The command must handle the selected old dead letters in their order, and may handle the first arrivals. Returns its output."""
+        old = self.select(self.queue.ids, status)
+        rate = '100' if 'SCAN_PASS_MS' in conditions.environment else self.random.choice(['500', '10000'])
+        result = self.run(WORDS[verb] + ['--status', status] * bool(status) + ['--limit', str(limit)] * bool(limit)
+                          + ['--rate', rate] * (verb == 'replay'), conditions)
+        ids, totals = ids_of(result.lines), result.lines[-1] if verb in ('replay', 'purge', 'dry run') else {}
+        if totals:
+            require_equal('the printed count', totals.get('replayed', totals.get('purged')), len(ids))
+        if verb == 'replay':  # --list has the order of the confirms
+            printed, ids = ids, self.take_replayed()
+            require_equal('printed', sorted(printed), sorted(ids))
+        if verb in ('show', 'export'):
+            assert [line.get('message', line)['body'] for line in result.lines] == [self.queue.letters[name].body for name in ids]
+        self.require_first(verb, ids, self.select(self.queue.ids, status))
+
+        has_cause = {'no_space': 'TMPDIR' in conditions.environment, 'late': 'SCAN_PASS_MS' in conditions.environment,
+                     'returned': self.kind == 'republished' and result.arrived > 0}
+        if totals.get('end') in has_cause:
+            assert has_cause[totals['end']] and result.status != 0
+        elif not result.was_hit:
+            assert result.status == int(verb == 'show' and not ids)
+            may_miss = result.arrived > 0 and 'may have arrived after' in result.errors  # an arrival with a priority has changed the positions
+            assert len(ids) == limit or set(old) <= set(ids) or may_miss, f'missed: {set(old) - set(ids)}'
+        assert not limit or len(ids) <= limit
+        if verb in ('replay', 'purge'):
+            self.remove(ids)
+        self.follow(result)
+        return result.lines
+
+    def check_file(self, status, conditions):
+        """The manual's procedure: export, sort, replay the file, and purge the file."""
+        lines = self.check_selection('export', status, None, conditions)[::-1]
+        path = self.folder / 'export.jsonl'
+        path.write_text(''.join(json.dumps(line) + '\n' for line in lines))
+        assert self.run(['replay', '--file', path, '--rate', self.random.choice(['500', '10000'])], conditions).status == 0
+        require_equal('replay --file', self.take_replayed(), ids_of(lines))
+        result = self.run([*WORDS['purge'], '--file', path], conditions)
+        require_equal('purge --file', (result.status, sorted(ids_of(result.lines))), (0, sorted(ids_of(lines))))
+        self.remove(ids_of(lines))
+        self.follow(result)
+
+    def step(self):
+        pick = self.random.choice
+        verb = pick([*WORDS, 'replay', 'replay', 'summary'] + ['where', 'file'] * self.queue.of_route)
+        status = pick(['422', '4xx', '500', '5xx', '503', '404'] + ['', ''] * (verb != 'purge'))
+        conditions = Conditions(pick(self.arrival_gaps))
+        if pick([True, False, False]) or not self.queue.ids:  # unread dead letters wait behind requeued dead letters
+            self.queue.publish(self.length - len(self.queue.ids))
+        if verb == 'summary':
+            self.check_summary(conditions)
+        elif verb == 'where':
+            self.check_where(conditions)
+        elif verb == 'file':
+            self.check_file(status, conditions)
+        else:
+            conditions.fault = pick(['', '', '', 'SIGINT'])
+            if verb == 'replay':
+                conditions.environment = pick([{}, {}, {'TMPDIR': str(self.folder / 'missing')}, {'SCAN_PASS_MS': '300'}])
+            limit = None if verb == 'purge' else pick([None, None, None, 1, self.length // 10 + 1, self.length // 2])
+            self.check_selection(verb, status, limit, conditions)
+
+    # --- The end ---
+
+    def audit(self):
+        self.queue.wait_until_ready()
+        self.require_first('remaining', self.queue.take(self.queue.name, len(self.queue.ids)), self.queue.ids)
+
+    def crash_and_audit(self, fault):
+        """A crash can duplicate dead letters, and a killed command cannot warn."""
+        verb = self.random.choice(['list', 'replay', 'replay', 'purge'])
+        self.queue.publish(self.length - len(self.queue.ids))
+        result = self.run(WORDS[verb] + ['--status', '4xx'] + ['--rate', '500'] * (verb == 'replay'), Conditions(fault=fault))
+        if self.loses_node:
+            self.cluster.mend()
+        purged, replayed, kept = ids_of(result.lines) * (verb == 'purge'), [], []
+
+        def is_complete():
+            replayed.extend(self.take_replayed())
+            ready = self.queue.count(self.queue.name)
+            if ready >= len(set(self.queue.ids) - set(purged + replayed + kept)):
+                kept.extend(self.queue.take(self.queue.name, ready))
+            return set(purged + replayed + kept) == set(self.queue.ids)
+
+        poll(is_complete, 'every dead letter to be kept, replayed or listed as purged')
+        selected = self.select(self.queue.ids, '4xx')
+        assert set(purged + replayed) <= set(selected)
+        duplicates = Counter(kept + replayed) - Counter(self.queue.ids)
+        assert duplicates.total() <= (DUPLICATES_MAX if result.status != 0 else 0), f'duplicates: {duplicates}'
+        if ORDER_WARNING not in result.errors and result.status != -signal.SIGKILL:
+            self.require_first('replayed', replayed, selected)
+            self.require_first('remaining', kept, [name for name in self.queue.ids if name in kept])
+
+    def check(self, steps):
+        pick = self.random.choice
+        self.queue.publish(self.length)
+        self.queue.requeue(pick([0, 1] if self.is_slow else [0, 1, 6]))
+        for _ in range(steps):
+            self.step()
+        fault = pick(['lost leader', 'lost node'] if self.loses_node else ['', '', 'SIGKILL', 'lost connection'])
+        if fault:
+            self.crash_and_audit(fault)
+        else:
+            self.audit()
+        self.queue.delete()

@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A dead-letter queue with random content, its source queue, and a ledger of every dead letter that was published."""
+
+import contextlib
+import datetime
+import json
+import pathlib
+import random
+import socket
+from collections import namedtuple
+
+import amqp
+
+from .bridge import program
+from .rabbitmq import connect
+from .waiting import PATIENCE_S, poll
+
+BYTES_MAX, PREFETCH_MAX = 64 * 1024, 50  # of small_program()
+TYPES = {
+    'requeued': {'x-queue-type': 'quorum', 'x-delivery-limit': 10**9},
+    'republished': {'x-queue-type': 'quorum', 'x-delivery-limit': 20},
+    'classic': {'x-queue-type': 'classic', 'x-max-priority': 9},
+}
+STATUSES = [422] * 12 + [500] * 5 + [503] * 2 + [404]
+
+Letter = namedtuple('Letter', 'status priority body')
+
+
+def small_program():
+    """`celadon` with the bounds of tests/functional/small_scans.c."""
+    return str(pathlib.Path(program()).parent / 'tests/celadon_small_scans')
+
+
+class RecoveryQueue(contextlib.ExitStack):
+    """`ids` has the dead letters that must be in the queue, in their order. A route, or else a worker, has written the dead letters."""
+
+    def __init__(self, bus, source, kind, *, of_route=True, mean_bytes=100, priorities=(None,), leader=None):
+        super().__init__()
+        self.source, self.name, self.of_route = source, f'{source}.dead', of_route
+        self.letters, self.ids = {}, []
+        self._mean_bytes, self._priorities = mean_bytes, priorities
+        self._random = random.Random(source)
+        self._unconfirmed = set()
+        patient = {socket.TCP_USER_TIMEOUT: 0}  # py-amqp's default gives a busy broker one second
+        self._connection = self.enter_context(connect(bus.broker.port, bus.name, socket_settings=patient))
+        self._channel = self._connection.channel()
+        self._channel.confirm_select()
+        self._channel.events['basic_ack'].add(self._note_confirm)
+        self._channel.queue_declare(source, durable=True, auto_delete=False)
+        with connect((leader or bus.broker).port, bus.name) as connection:
+            connection.channel().queue_declare(self.name, durable=True, auto_delete=False, arguments=TYPES[kind])
+
+    def _note_confirm(self, tag, multiple):
+        self._unconfirmed = {other for other in self._unconfirmed if other > tag or (other < tag and not multiple)}
+
+    def publish(self, count):
+        for _ in range(count):
+            name = f'e{len(self.letters)}'
+            filler = self._random.randbytes(int(self._random.expovariate(2 / self._mean_bytes))).hex()
+            letter = Letter(self._random.choice(STATUSES), self._random.choice(self._priorities), json.dumps({'filler': filler}))
+            headers = {'own': name, 'x-celadon-reason': 'rejected', 'x-celadon-status': letter.status,
+                       'x-celadon-dead-at': datetime.datetime.now(datetime.timezone.utc).isoformat(timespec='milliseconds').replace('+00:00', 'Z')}
+            if self.of_route:
+                headers |= {'x-celadon-reason': 'http_status', 'x-celadon-route': 'model', 'x-celadon-origin-queue': self.source,
+                            'x-celadon-idempotency-key': name}
+            self.letters[name] = letter
+            self.ids.append(name)
+            self._unconfirmed.add(len(self.letters))
+            self._channel._basic_publish(amqp.Message(letter.body, message_id=name, correlation_id=name, priority=letter.priority, delivery_mode=2,
+                                                      application_headers=headers), routing_key=self.name)
+        while self._unconfirmed:
+            self._connection.drain_events(timeout=PATIENCE_S)
+
+    def count(self, queue):
+        return self._channel.queue_declare(queue, passive=True).message_count
+
+    def wait_until_ready(self):
+        poll(lambda: self.count(self.name) == len(self.ids), f'exactly {len(self.ids)} ready dead letters')
+
+    def _consume(self, queue, count, acknowledges):
+        messages = []
+        if count == 0:
+            return messages
+        with self._connection.channel() as channel:
+            channel.basic_qos(0, count, False)
+            consumer = channel.basic_consume(queue, callback=messages.append)
+            while len(messages) < count:
+                self._connection.drain_events(timeout=PATIENCE_S)
+            channel.basic_cancel(consumer)
+            if acknowledges:
+                channel.basic_ack(messages[-1].delivery_tag, multiple=True)
+        return messages
+
+    def requeue(self, times):
+        """Raise the delivery counts, as earlier commands would have done."""
+        for _ in range(times):
+            self._consume(self.name, len(self.ids), acknowledges=False)
+            self.wait_until_ready()
+
+    def take(self, queue, count):
+        """Remove `count` messages, check that they are unchanged, and return their ids."""
+        messages = self._consume(queue, count, acknowledges=True)
+        for message in messages:
+            name = message.message_id
+            found = message.body, message.properties.get('priority'), message.correlation_id, message.headers['own']
+            assert found == (self.letters[name].body, self.letters[name].priority, name, name), f'{name} has changed'
+        return [message.message_id for message in messages]
+
+    def by_priority(self, ids):
+        """RabbitMQ keeps the order only among messages with the same priority."""
+        return [[name for name in ids if self.letters[name].priority == priority] for priority in self._priorities]
+
+    def delete(self):
+        for queue in self.name, self.source:
+            self._channel.queue_delete(queue)
