@@ -69,11 +69,13 @@ class MeasuredBridge(Bridge):
 
 
 class Program:
-    """A program of programs/. It prints `ready` when it handles SIGTERM, and `begin ID` and `done ID` for each event. It runs until SIGTERM."""
+    """A program of programs/. It prints `ready` when it handles SIGTERM, and `begin ID` and `done ID` for each event. It runs until SIGTERM.
+    A program may print `failed ID` instead of `done ID`."""
 
     def __init__(self, command, environment, accounts):
         self.log = Feed(f'output of {command}')
         self.handlers = []  # the number of running handlers at each `begin`
+        self.failures = 0
         self._running = 0
         self._accounts = accounts
         self.process = process.spawn(command, env=os.environ | environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
@@ -94,6 +96,9 @@ class Program:
             case ['done', event_id]:
                 self._running -= 1
                 self._accounts[event_id.rpartition('-')[0]].record_delivery(event_id)
+            case ['failed', _]:
+                self._running -= 1
+                self.failures += 1
             case [word]:
                 self.log.append(word)
 

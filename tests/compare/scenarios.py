@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The scenarios of `make compare`. They use only settings and functions that Celadon has had since 0.6.
+"""The scenarios of `make compare`. They use only settings and functions that Celadon has had since 0.6, but `worker-*` needs 0.11.
 
 A scenario stays within the documented guarantees, so that a correct build has the same outcomes in every run."""
 
@@ -127,6 +127,19 @@ def throttled_tenant(trial):
     trial.expect_progress(count=15, stall_s=60)
     trial.api.throttled.clear()
     trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def accepted_4xx(trial):
+    """batches with `4xx: ok`, where the API returns 429 for each request with one of two events; these two events are lost"""
+    orders = trial.account('orders')
+    trial.api.throttled.update(trial.publish(orders, texts(1) * 32)[::16])
+    config = trial.config(trial.route(orders, batch={'count': 16}, status={'4xx': 'ok'}))
+    trial.api.release()
+    trial.start_bridge(config)
+    trial.expect_progress(count=30)
+    poll(lambda: not trial.bus.queue('orders').unacked, 'the last acknowledgement')
+    trial.finish(trial.start_bridge, config, count=30)
 
 
 def fill_shared_source(trial):
@@ -462,3 +475,35 @@ def python_stopped_batch(trial):
     """the same worker fails a batch three times without its database, and again after SIGTERM"""
     start_worker(trial, 'batches-without-database', 20).wait_log('waiting')
     trial.finish(trial.start_program, 'worker.py', 'plain')
+
+
+# --- The failure rule of workers
+
+
+@scenario
+def worker_partial_outage(trial):
+    """every second event of 4,000 fails; a worker that slows down its new events counts as stalled"""
+    orders = trial.account('orders')
+    trial.publish(orders, ['up', 'down'] * 2000)
+    worker = trial.start_program('queue_worker.py', 'down')
+
+    def has_slowed_down():
+        return any('WORKER-BUDGET-SPENT' in line and 'queue orders:' in line for line in worker.log.items())
+
+    for count in range(100, 2001, 100):
+        trial.expect_progress(count=count)
+        if has_slowed_down():
+            trial.figures['stalls'] += 1
+            break
+    trial.figures['requests'] = worker.failures
+    trial.finish(trial.start_program, 'queue_worker.py')
+
+
+@slow_scenario
+def worker_total_outage(trial):
+    """all 2,000 events fail for a minute"""
+    trial.publish(trial.account('orders'), ['down'] * 2000)
+    worker = trial.start_program('queue_worker.py', 'down')
+    time.sleep(60)
+    trial.figures['requests'] = worker.failures
+    trial.finish(trial.start_program, 'queue_worker.py')

@@ -168,14 +168,14 @@ class Trial:
             self.figures['stalls'] += 1
             self.notes.append(f'{self._build.name} stalled for {stall_s:.0f} s after {finished} of {count} events')
 
-    def finish(self, start_successor, *arguments):
-        """Stop all processes, let a successor drain the queues, and count the events."""
+    def finish(self, start_successor, *arguments, count=None):
+        """Stop all processes, let a successor drain the queues, and count the events. `count` is as in expect_progress()."""
         self.api.release()
         self.stop_all()
         start_successor(*arguments)
-        self._wait_while_progressing((), None, self._stall_s)
+        self._wait_while_progressing((), count, self._stall_s)
         self.stop_all()
-        self.figures['requests'] = len(self.api.requests.items())
+        self.figures['requests'] += len(self.api.requests.items())
         remains = Remains(self.bus)
         for account in self._accounts.values():
             self.figures.update(account.count(remains))
