@@ -19,6 +19,7 @@ class Api(FaultServer):
         self.duplicates = set()  # ids of the events that the API has already; a request with such an event gets HTTP 409
         self.throttles = lambda: False  # decides for each request whether the request gets HTTP 429
         self.throttled = set()  # ids of the events whose requests get HTTP 429, unless a request also has a duplicate
+        self.retry_after = lambda: 1  # decides the seconds for each HTTP 429
         self._accounts = accounts
         self._allowed = {}  # by account: the number of further responses
         self._changed = threading.Condition()
@@ -55,7 +56,7 @@ class Api(FaultServer):
                 if status == 200 or (status == 409 and len(ids) == 1):
                     for event_id in ids:
                         account.record_delivery(event_id)
-            visit.answer(request, status, 'Retry-After: 1\r\n' if status == 429 else '')
+            visit.answer(request, status, f'Retry-After: {self.retry_after()}\r\n' if status == 429 else '')
 
 
 class MeasuredBridge(Bridge):

@@ -90,6 +90,68 @@ def overloaded_api(trial):
     deliver_with_default_retries(trial, 3000, is_overloaded)
 
 
+@scenario
+def locked_record(trial):
+    """one event of an ordered route always gets 429, with a Retry-After of four minutes once another event has succeeded"""
+    has_long_wait = threading.Event()
+
+    def choose_retry_after():
+        if any(request.status == 200 for request in trial.api.requests.items()):
+            has_long_wait.set()
+        return 240 if has_long_wait.is_set() else 1
+
+    payments = trial.account('payments', order_keys=1000)
+    trial.api.throttled.add(trial.publish(payments, texts(1) * 10)[0])
+    trial.api.retry_after = choose_retry_after
+    config = trial.config(trial.route(payments, concurrency=1))  # so the bridge has read each earlier response
+    trial.api.release()
+    trial.start_bridge(config)
+    poll(has_long_wait.is_set, 'a retry of the locked event')
+    trial.publish(payments, texts(1) * 190)
+    trial.expect_progress(count=199)
+    trial.api.throttled.clear()
+    trial.finish(trial.start_bridge, config)
+
+
+def limit_per_second(count):
+    requests_by_second = Counter()
+
+    def is_over_limit():
+        second = int(time.monotonic())
+        requests_by_second[second] += 1
+        return requests_by_second[second] > count
+
+    return is_over_limit
+
+
+def deliver_despite_retry_after(trial, throttles):
+    accounts = trial.account('payments', order_keys=50), trial.account('orders'), trial.account('shops')
+    for account in accounts:
+        trial.publish(account, texts(1) * 200)
+    routes = [trial.route(account, concurrency=4) for account in accounts]
+    routes[-1]['isolation_key'] = '{json:/payload/name}'
+    trial.api.throttles = throttles
+    config = trial.config(*routes)
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def rate_limit(trial):
+    """an ordered, an unordered and a tenant route get Retry-After beyond 100 requests per second"""
+    deliver_despite_retry_after(trial, limit_per_second(100))
+
+
+@scenario
+def maintenance_window(trial):
+    """the same routes get only Retry-After for five seconds, from the 101st request on"""
+    def is_in_window():
+        requests = trial.api.requests.items(100)
+        return bool(requests) and time.monotonic() < requests[0].arrived + 5
+
+    deliver_despite_retry_after(trial, is_in_window)
+
+
 def config_with_splits(trial, orders):
     route = trial.route(orders, batch={'count': 16}, status={409: 'ok'})
     route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
@@ -99,16 +161,9 @@ def config_with_splits(trial, orders):
 @scenario
 def rate_limited_split(trial):
     """16 duplicates split a batch, 64 new events follow, and the API returns 429 beyond four requests per second"""
-    requests_by_second = Counter()
-
-    def is_over_limit():
-        second = int(time.monotonic())
-        requests_by_second[second] += 1
-        return requests_by_second[second] > 4
-
     orders = trial.account('orders')
     trial.api.duplicates.update(trial.publish(orders, texts(1) * 80)[:16])
-    trial.api.throttles = is_over_limit
+    trial.api.throttles = limit_per_second(4)
     config = config_with_splits(trial, orders)
     deliver_backlog(trial, config)
     trial.finish(trial.start_bridge, config)
