@@ -152,8 +152,8 @@ def maintenance_window(trial):
     deliver_despite_retry_after(trial, is_in_window)
 
 
-def config_with_splits(trial, orders):
-    route = trial.route(orders, batch={'count': 16}, status={409: 'ok'})
+def config_with_splits(trial, orders, accepted=409):
+    route = trial.route(orders, batch={'count': 16}, status={accepted: 'ok'})
     route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
     return trial.config(route)
 
@@ -189,7 +189,7 @@ def accepted_4xx(trial):
     """batches with `4xx: ok`, where the API returns 429 for each request with one of two events; these two events are lost"""
     orders = trial.account('orders')
     trial.api.throttled.update(trial.publish(orders, texts(1) * 32)[::16])
-    config = trial.config(trial.route(orders, batch={'count': 16}, status={'4xx': 'ok'}))
+    config = config_with_splits(trial, orders, '4xx')
     trial.api.release()
     trial.start_bridge(config)
     trial.expect_progress(count=30)
@@ -547,8 +547,8 @@ def worker_partial_outage(trial):
 
     for count in range(100, 2001, 100):
         trial.expect_progress(count=count)
-        if has_slowed_down():
-            trial.figures['stalls'] += 1
+        trial.figures['stalls'] += has_slowed_down()
+        if trial.figures['stalls']:
             break
     trial.figures['requests'] = worker.failures
     trial.finish(trial.start_program, 'queue_worker.py')
