@@ -11,6 +11,7 @@ import subprocess
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+import celadon.aio  # noqa: F401 (a broken package must fail here, before test_python_aio would skip this file)
 from parts import PATIENCE_S, poll, process
 from parts.example import Example
 from parts.proxy import AmqpProxy

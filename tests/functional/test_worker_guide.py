@@ -10,9 +10,11 @@ import uuid
 
 import pytest
 
+from celadon import aio
 from parts import poll, process, program, run_program
+from parts.example import wait_for_consumers
 from parts.proxy import AmqpProxy, hold
-from test_python_aio import aio, in_a_loop
+from test_python_aio import in_a_loop
 from test_python_casts import until
 from test_workers import ROOT, block_below
 
@@ -50,6 +52,7 @@ def test_a_wildcard_matches_in_memory_but_not_on_a_direct_exchange(bus):
         publish_to_binding(bus.url(), '#')
 
 
+@pytest.mark.long
 @in_a_loop
 async def test_a_follow_up_event_without_a_subscriber_repeats_the_handler(bus):
     async def handle(event):
@@ -100,7 +103,7 @@ async def handle_all(bus, expected):
 @pytest.mark.long
 def test_purging_a_bad_import_keeps_every_other_event_despite_arrivals_and_a_kill(bus):
     def run(words):
-        poll(lambda: bus.queue('orders.retry')[1:3] == (0, 0), 'a retry queue without consumers')
+        wait_for_consumers(bus, 'orders.retry', 0)
         done = run_program(*words, '--json', environment={'CELADON_URL': bus.url()})
         assert done.returncode == 0, done.stderr
         return {line['message_id'] for line in map(json.loads, done.stdout.splitlines()) if 'message_id' in line}
