@@ -96,6 +96,29 @@ def test_an_interrupted_command_says_that_a_quorum_queue_may_be_rotated(bus, kin
         assert (f'later messages {ORDER_WARNING}' in errors) == (kind != 'classic'), errors
 
 
+def test_a_connection_that_is_lost_during_the_reset_of_the_counts_is_reported(bus):
+    with RecoveryQueue(bus, 'orders', 'requeued') as queue, AmqpProxy(bus.broker.port) as proxy:
+        queue.publish(5)
+        queue.requeue(8)
+        proxy.at('client', 'basic.publish header', cut_before, containing=b'\x02e3')
+        errors = finish(start(bus.url(port=proxy.port), 'dead-letters', 'list'))[1]
+        assert 'may be duplicated' in errors and ORDER_WARNING in errors
+
+
+def test_arrivals_with_a_priority_do_not_hide_an_older_dead_letter(newest_bus):
+    with RecoveryQueue(newest_bus, 'orders', 'republished', priorities=[1]) as queue, AmqpProxy(newest_bus.broker.port) as proxy:
+        queue.publish(1)
+        queue.priorities = [9]
+        queue.publish(1)
+        first_copy = proxy.at('client', 'basic.publish', hold, containing=b'orders.dead')
+        running = start(newest_bus.url(port=proxy.port), 'dead-letters', 'show', '--key', 'e0')
+        first_copy.happened.wait_for(1)
+        queue.publish(3)
+        first_copy.release()
+        letter, errors = finish(running)
+        assert letter['idempotency_key'] == 'e0' and 'may have hidden' in errors
+
+
 def test_a_replay_says_that_events_have_overtaken_a_refused_event(bus):
     with RecoveryQueue(bus, 'orders', 'classic') as queue, AmqpProxy(bus.broker.port) as proxy:
         queue.publish(2)

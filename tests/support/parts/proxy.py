@@ -177,7 +177,11 @@ class AmqpProxy:
         return rule
 
     def _on_connection(self, client):
-        pair = _Pair(client, socket.create_connection(('127.0.0.1', self._broker_port)))
+        try:
+            pair = _Pair(client, socket.create_connection(('127.0.0.1', self._broker_port)))
+        except ConnectionError:  # the broker is down
+            client.close()
+            return
         self._pairs.append(pair)
         for sender in 'client', 'broker':
             threading.Thread(target=self._pump, args=(pair, sender), daemon=True).start()

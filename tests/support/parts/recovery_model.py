@@ -140,6 +140,11 @@ class Sequence(contextlib.ExitStack):
         for found, expected in zip(self.queue.by_priority(ids), self.queue.by_priority(candidates)):
             require_equal(what, found, expected[:len(found)])
 
+    def may_miss(self, result):
+        """An arrival with a priority can take the position of an old dead letter. The command must then warn."""
+        has_warned = 'may have arrived after' in result.errors or 'may have hidden' in result.errors
+        return has_warned and result.arrived > 0 and len(self.queue.priorities) > 1
+
     def take_replayed(self):
         return self.queue.take(self.queue.source, self.queue.count(self.queue.source))
 
@@ -150,13 +155,15 @@ class Sequence(contextlib.ExitStack):
         old = Counter(self.queue.letters[name].status for name in self.queue.ids)
         result = self.run(['dead-letters', 'summary'], conditions)
         counts = Counter({line['status']: line['count'] for line in result.lines})
-        assert result.status == 0 and old <= counts <= Counter(self.queue.letters[name].status for name in self.queue.ids), counts
+        assert result.status == 0 and (old <= counts or self.may_miss(result)), counts
+        assert counts <= Counter(self.queue.letters[name].status for name in self.queue.ids), counts
         self.follow(result)
 
     def check_where(self, conditions):
         name = self.queue.ids[int(self.random.random() * len(self.queue.ids))]
         result = self.run(['where'], conditions, [name])
-        require_equal('found', [line['key'] for line in result.lines if line['place'] == 'dead_letter'], [name])
+        found = [line['key'] for line in result.lines if line['place'] == 'dead_letter']
+        assert found == [name] or (not found and self.may_miss(result)), found
         self.follow(result)
 
     def check_selection(self, verb, status, limit, conditions):
@@ -181,8 +188,7 @@ class Sequence(contextlib.ExitStack):
             assert has_cause[totals['end']] and result.status != 0
         elif not result.was_hit:
             assert result.status == int(verb == 'show' and not ids)
-            may_miss = result.arrived > 0 and 'may have arrived after' in result.errors  # an arrival with a priority has changed the positions
-            assert len(ids) == limit or set(old) <= set(ids) or may_miss, f'missed: {set(old) - set(ids)}'
+            assert len(ids) == limit or set(old) <= set(ids) or self.may_miss(result), f'missed: {set(old) - set(ids)}'
         assert not limit or len(ids) <= limit
         if verb in ('replay', 'purge'):
             self.remove(ids)
@@ -197,8 +203,9 @@ class Sequence(contextlib.ExitStack):
         assert self.run(['replay', '--file', path, '--rate', self.random.choice(['500', '10000'])], conditions).status == 0
         require_equal('replay --file', self.take_replayed(), ids_of(lines))
         result = self.run([*WORDS['purge'], '--file', path], conditions)
-        require_equal('purge --file', (result.status, sorted(ids_of(result.lines))), (0, sorted(ids_of(lines))))
-        self.remove(ids_of(lines))
+        purged, exported = Counter(ids_of(result.lines)), Counter(ids_of(lines))
+        assert (result.status, purged) == (0, exported) or (purged < exported and self.may_miss(result)), purged
+        self.remove(purged)
         self.follow(result)
 
     def step(self):
@@ -247,7 +254,7 @@ class Sequence(contextlib.ExitStack):
         selected = self.select(self.queue.ids, '4xx')
         assert set(purged + replayed) <= set(selected)
         duplicates = Counter(kept + replayed) - Counter(self.queue.ids)
-        assert duplicates.total() <= (DUPLICATES_MAX if result.status != 0 else 0), f'duplicates: {duplicates}'
+        assert duplicates.total() <= (DUPLICATES_MAX if result.status != 0 or 'may be duplicated' in result.errors else 0), f'duplicates: {duplicates}'
         if ORDER_WARNING not in result.errors and result.status != -signal.SIGKILL:
             self.require_first('replayed', replayed, selected)
             self.require_first('remaining', kept, [name for name in self.queue.ids if name in kept])

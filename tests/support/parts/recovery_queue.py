@@ -38,7 +38,7 @@ class RecoveryQueue(contextlib.ExitStack):
         super().__init__()
         self.source, self.name, self.of_route = source, f'{source}.dead', of_route
         self.letters, self.ids = {}, []
-        self._mean_bytes, self._priorities = mean_bytes, priorities
+        self._mean_bytes, self.priorities = mean_bytes, priorities
         self._random = random.Random(source)
         self._unconfirmed = set()
         patient = {socket.TCP_USER_TIMEOUT: 0}  # py-amqp's default gives a busy broker one second
@@ -57,7 +57,7 @@ class RecoveryQueue(contextlib.ExitStack):
         for _ in range(count):
             name = f'e{len(self.letters)}'
             filler = self._random.randbytes(int(self._random.expovariate(2 / self._mean_bytes))).hex()
-            letter = Letter(self._random.choice(STATUSES), self._random.choice(self._priorities), json.dumps({'filler': filler}))
+            letter = Letter(self._random.choice(STATUSES), self._random.choice(self.priorities), json.dumps({'filler': filler}))
             headers = {'own': name, 'x-celadon-reason': 'rejected', 'x-celadon-status': letter.status,
                        'x-celadon-dead-at': datetime.datetime.now(datetime.timezone.utc).isoformat(timespec='milliseconds').replace('+00:00', 'Z')}
             if self.of_route:
@@ -108,7 +108,7 @@ class RecoveryQueue(contextlib.ExitStack):
 
     def by_priority(self, ids):
         """RabbitMQ keeps the order only among messages with the same priority."""
-        return [[name for name in ids if self.letters[name].priority == priority] for priority in self._priorities]
+        return [[name for name in ids if self.letters[name].priority == priority] for priority in self.priorities]
 
     def delete(self):
         for queue in self.name, self.source:
