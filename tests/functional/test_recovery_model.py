@@ -3,7 +3,6 @@
 
 CELADON_SEQUENCES sets the number of sequences of each test. Their seeds count up from CELADON_SEED."""
 
-import contextlib
 import os
 import traceback
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +11,7 @@ import pytest
 
 from parts.cluster import Cluster
 from parts.recovery_model import Sequence
+from parts.recovery_queue import slow_disk
 
 pytestmark = pytest.mark.brokers
 
@@ -33,18 +33,6 @@ def check_sequences(bus, steps, count=SEQUENCES, concurrency=12, **options):
         violations = list(filter(None, pool.map(find_violation, range(first, first + count))))
     if violations:
         pytest.fail('\n'.join([f'{len(violations)} of {count} sequences have failed', *violations]), pytrace=False)
-
-
-@contextlib.contextmanager
-def slow_disk(broker):
-    """Each write of a quorum queue takes up to 0.4 s."""
-    assert broker.evaluate('is_pid(whereis(ra_log_wal))') == 'true'
-    broker.evaluate('register(slow_disk, spawn(fun Pause() -> sys:suspend(ra_log_wal), timer:sleep(400), sys:resume(ra_log_wal), '
-                    'receive stop -> ok after 1 -> Pause() end end))')
-    try:
-        yield
-    finally:
-        broker.evaluate('slow_disk ! stop')
 
 
 @pytest.mark.sanitized

@@ -6,13 +6,14 @@ import os
 import pathlib
 import signal
 import subprocess
+import time
 
 import pytest
 
-from parts import PATIENCE_S, poll, process, program
+from parts import PATIENCE_S, poll, process, program, run_program
 from parts.proxy import AmqpProxy, cut_before, hold
 from parts.recovery_model import ORDER_WARNING
-from parts.recovery_queue import BYTES_MAX, PREFETCH_MAX, RecoveryQueue, small_program
+from parts.recovery_queue import BYTES_MAX, PREFETCH_MAX, RecoveryQueue, slow_disk, small_program
 
 pytestmark = pytest.mark.brokers
 at_full_size = pytest.mark.skipif(not os.environ.get('CELADON_SOAK'), reason='`make soak-recovery` runs this test')
@@ -79,6 +80,35 @@ def test_a_replay_of_several_passes_keeps_the_order(bus):
         queue.requeue(1)
         assert finish(start(bus.url(), 'replay', '--rate', 20, '--limit', 130, SCAN_PASS_MS='5000'))[1] == ''
         assert_replayed_in_order(queue, 130)
+
+
+@pytest.mark.long
+def test_on_a_slow_broker_a_new_dead_letter_stays_behind_the_others(bus):
+    with RecoveryQueue(bus, 'orders', 'requeued') as queue:
+        queue.publish(3)
+        with slow_disk(bus.broker):
+            for _ in range(3):
+                running = start(bus.url(), 'dead-letters', 'summary')
+                while running.poll() is None:
+                    queue.publish(1)
+                assert finish(running)[1] == ''
+        assert_replayed_in_order(queue, 0)
+
+
+@pytest.mark.long
+def test_a_file_is_replayed_in_order_on_a_busy_host(bus, tmp_path):
+    config, export = tmp_path / 'bridge.yaml', tmp_path / 'export.jsonl'
+    route = {'name': 'model', 'from': {'queue': 'orders'}, 'to': {'url': 'http://127.0.0.1:1/'}, 'dead_letter': {'queue': 'orders.dead'}}
+    config.write_text(json.dumps({'transport': bus.url(), 'routes': [route]}))
+    with RecoveryQueue(bus, 'orders', 'classic') as queue:
+        queue.publish(3000)
+        export.write_text(run_program('bridge', 'dead-letters', 'export', config).stdout)
+        running = process.spawn([program(), 'bridge', 'replay', config, '--file', export, '--rate', '2000'])
+        while not process.wait_end(running, 0.01):
+            os.kill(running.pid, signal.SIGSTOP)
+            time.sleep(0.02)
+            os.kill(running.pid, signal.SIGCONT)
+        assert running.wait() == 0 and queue.take('orders', 3000) == queue.ids
 
 
 @pytest.mark.parametrize('kind, fault', [('requeued', hold), ('requeued', cut_before), ('classic', hold), ('republished', cut_before)])

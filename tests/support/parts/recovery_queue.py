@@ -31,6 +31,18 @@ def small_program():
     return str(pathlib.Path(program()).parent / 'tests/celadon_small_scans')
 
 
+@contextlib.contextmanager
+def slow_disk(broker):
+    """Each write of a quorum queue takes up to 0.4 s."""
+    assert broker.evaluate('is_pid(whereis(ra_log_wal))') == 'true'
+    broker.evaluate('register(slow_disk, spawn(fun Pause() -> sys:suspend(ra_log_wal), timer:sleep(400), sys:resume(ra_log_wal), '
+                    'receive stop -> ok after 1 -> Pause() end end))')
+    try:
+        yield
+    finally:
+        broker.evaluate('slow_disk ! stop')
+
+
 class RecoveryQueue(contextlib.ExitStack):
     """`ids` has the dead letters that must be in the queue, in their order. A route, or else a worker, has written the dead letters."""
 
