@@ -25,6 +25,7 @@ typedef struct scan_pass {
         uint64_t reconnects;                /* of the transport, at the start */
         int64_t started_ms;                 /* since 1970 */
         bool has_high_limit; /* a new message can be requeued twice without reaching the delivery limit */
+        bool keeps_keys;     /* see can_keep_key() in scan_republish.c */
         cel_time late;       /* when the pass ends with BRIDGE_SCAN_LATE */
 
         uint64_t counted, visited; /* the queue's messages at the start, and those that have arrived */

@@ -57,6 +57,34 @@ def test_a_route_treats_a_republished_event_like_its_original(bus, api, start_br
         assert [letter.headers[f'x-celadon-origin-{name}'] for name in ('exchange', 'routing-key', 'queue')] == ['shop', 'order.paid', queue]
 
 
+@pytest.mark.long
+def test_after_a_reset_beside_a_worker_a_dead_letter_exchange_gets_the_original_key(bus):
+    """The key "audit" cannot stay, because the default exchange would also route its copy to the queue with that name."""
+    bus.bind_queue(QUEUE, 'shop', ['#'], durable=True, arguments=TYPES['requeued'])
+    for queue, keys in (RETRY, []), ('audit', []), ('expired', ['order.paid']):
+        bus.bind_queue(queue, 'dlx', keys, durable=True)
+    bus.set_policy('dlx', f'^{QUEUE}$', {'dead-letter-exchange': 'dlx'})
+    for key in 'held', 'order.paid', 'audit', 'order.paid':
+        bus.publish(b'{}', exchange='shop', key=key)
+    with bus.channel() as worker, bus.channel() as channel:
+        worker.basic_qos(0, 1, False)
+        worker.basic_consume(QUEUE, callback=lambda message: None)
+        errors = [look(bus, QUEUE)[1] for _ in range(9)]
+        assert RESET in errors[-1] and CHANGED in errors[-1]
+        for key in 'order.paid', QUEUE, 'order.paid':
+            message = channel.basic_get(QUEUE)
+            assert message.delivery_info['routing_key'] == key and 'BCC' not in message.headers
+            channel.basic_reject(message.delivery_tag, requeue=False)
+        assert len(bus.take('expired', 2)) == 2 and bus.empty('audit') == []
+
+
+def test_a_queue_with_a_single_active_consumer_is_not_read(bus):
+    bus.bind_queue(QUEUE, 'shop', ['#'], durable=True, arguments=TYPES['requeued'] | {'x-single-active-consumer': True})
+    bus.publish(b'1', b'2', b'3', exchange='shop', key='order.paid')
+    assert 'single active consumer' in look(bus, QUEUE, 'list')[1]
+    assert [message.body for message in bus.take(QUEUE, 3)] == [b'1', b'2', b'3']
+
+
 # --- Delivery counts ---
 
 
