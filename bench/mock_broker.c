@@ -2,7 +2,6 @@
  *
  * A mock that stands in RabbitMQ's place: it counts messages, confirms all that have come at once with one basic.ack, and keeps none. Every
  * login is right, and every request is granted. queue.purge tells how many messages came since the last one. Prints its port. */
-#include "micro.h"
 #include "wire/amqp_frame.h"
 #include "wire/bytes.h"
 
@@ -40,9 +39,17 @@ typedef struct connection {
 
 static atomic_uint messages; /* since the last queue.purge */
 
+static void exit_on_error(int r, const char *operation)
+{
+        if (r >= 0)
+                return;
+        fprintf(stderr, "%s: %d\n", operation, r);
+        exit(1);
+}
+
 static void put_method(connection *c, uint16_t number, amqp_method_number_t id, const void *method)
 {
-        micro_expect(cel__frame_put_method(&c->out, number, id, method), "an answer");
+        exit_on_error(cel__frame_put_method(&c->out, number, id, method), "an answer");
 }
 
 /* In AMQP the answer to a request has the next number. Its fields are 0 and "", but for the count. */
@@ -76,7 +83,7 @@ static void take_frame(connection *c, const cel__frame *frame)
         if (frame->type == CEL__FRAME_METHOD) {
                 answer_method(c, frame);
         } else if (frame->type == CEL__FRAME_HEARTBEAT) {
-                micro_expect(cel__frame_put_heartbeat(&c->out), "a heartbeat");
+                exit_on_error(cel__frame_put_heartbeat(&c->out), "a heartbeat");
         } else {
                 channel *on = &c->channels[frame->channel];
 
@@ -139,7 +146,7 @@ static void *serve_client(void *arg)
                         take_frame(c, &frame);
                         cel__buf_consume(&c->in, consumed);
                 }
-                micro_expect(r, "a frame");
+                exit_on_error(r, "a frame");
                 confirm_messages(c);
         }
         close(c->fd);
@@ -156,21 +163,21 @@ int main(void)
         int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), on = 1;
         pthread_t thread;
 
-        micro_expect(bind(listener, (struct sockaddr *)&address, bytes), "bind");
-        micro_expect(listen(listener, BACKLOG), "listen");
-        micro_expect(getsockname(listener, (struct sockaddr *)&address, &bytes), "getsockname");
+        exit_on_error(bind(listener, (struct sockaddr *)&address, bytes), "bind");
+        exit_on_error(listen(listener, BACKLOG), "listen");
+        exit_on_error(getsockname(listener, (struct sockaddr *)&address, &bytes), "getsockname");
         printf("%d\n", ntohs(address.sin_port));
         fflush(stdout);
         for (;;) {
                 connection *c = calloc(1, sizeof(*c));
 
-                micro_expect(c ? 0 : -1, "calloc");
+                exit_on_error(c ? 0 : -1, "calloc");
                 c->fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
-                micro_expect(c->fd, "accept");
+                exit_on_error(c->fd, "accept");
                 setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
                 cel__buf_init(&c->in, FRAME_BYTES_MAX + 2 * READ_BYTES);
                 cel__buf_init(&c->out, ANSWER_BYTES_MAX);
-                micro_expect(-pthread_create(&thread, NULL, serve_client, c), "a thread");
+                exit_on_error(-pthread_create(&thread, NULL, serve_client, c), "a thread");
                 pthread_detach(thread);
         }
 }
