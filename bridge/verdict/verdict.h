@@ -35,7 +35,8 @@ typedef struct bridge_verdict {
         bool said;             /* it is what the API says in words, see said.h */
         bool ambiguous;        /* the request may have been acted on, and nobody knows */
         bool for_good;         /* a ROUTE that no time heals: an operator must */
-        bool is_accepted_4xx; /* `status` has made a 4xx other than 400 and 429 an OK, which may hold for only one event of a batch */
+        bool is_accepted_4xx; /* `status` has made a 4xx an OK, which may hold for only one event of a batch */
+        bool is_accepted_429; /* that 4xx is a 429, so a batch must wait before it is split */
         const char *why; /* static */
 } bridge_verdict;
 
