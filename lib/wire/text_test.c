@@ -98,3 +98,30 @@ TEST(a_body_that_says_nothing_of_its_text_is_taken_as_it_is)
         check_text(&(cel_message){BODY("{}"), .content_encoding = "gzip"}, "{}", "");
         check_text(&(cel_message){0}, "", "");
 }
+
+TEST(a_content_encoding_is_split_into_codings_and_a_character_set)
+{
+        static const struct {
+                const char *encoding, *codings, *charset;
+        } cases[] = {
+                {NULL, "", ""},
+                {" ,", "", ""},
+                {"binary", "", ""},
+                {"UTF-8", "", "UTF-8"},
+                {"US-ASCII", "", "US-ASCII"},
+                {"latin-1", "", "latin-1"},
+                {"x-MacRoman", "", "x-MacRoman"},
+                {"gzip:ISO-8859-1", "gzip", "ISO-8859-1"},
+                {"UTF-16, x-gzip", "x-gzip", "UTF-16"},
+                {"deflate,br, windows-1252", "deflate, br", "windows-1252"},
+                {"zstd, compress, snappy, aes128gcm, x-", "zstd, compress, snappy, aes128gcm, x-", ""},
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                cel__encoding parts;
+
+                cel__encoding_split(cases[i].encoding, &parts);
+                CHECK_STR(parts.codings, cases[i].codings);
+                CHECK_STR(parts.charset, cases[i].charset);
+        }
+}

@@ -152,6 +152,20 @@ def test_any_program_can_reply(bus, ask):
     assert bridge.drain() == 0
 
 
+def test_the_character_set_of_a_reply_moves_to_the_content_type(bus, ask):
+    expected = {('application/json', 'UTF-8'): ('application/json', None),
+                ('application/json', 'gzip:ISO-8859-1'): ('application/json; charset=ISO-8859-1', 'gzip'),
+                ('text/plain', 'UTF-8'): ('text/plain; charset=UTF-8', None),
+                ('text/plain; Charset=utf-16', 'UTF-8'): ('text/plain; Charset=utf-16', None),
+                (None, 'UTF-16'): (None, None),
+                ('text/plain', 'UTF-8\r\nA=b'): ('text/plain', None)}
+    _, client = ask(bus.url(), ASK)
+    with Replier(bus, lambda message: (b'', json.loads(bytes(message.body)))):
+        for (content_type, encoding), headers in expected.items():
+            status, _, fields = client.send('/prices', json.dumps({'content_type': content_type, 'content_encoding': encoding}))
+            assert (status, fields['Content-Type'], fields['Content-Encoding']) == (200, *headers)
+
+
 @pytest.mark.long
 def test_the_log_says_why_a_reply_reaches_nobody(bus, ask):
     bridge, client = ask(bus.url(), {**ASK, 'to': {**ASK['to'], 'timeout': '3s'}})
