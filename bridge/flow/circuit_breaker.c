@@ -227,7 +227,7 @@ void bridge_breaker_pause(bridge_breaker *breaker, int64_t ms, cel_time now)
 {
         cel_time until = cel_time_add_ms(now, ms);
 
-        if (!breaker->settings.off && until.ns > breaker->paused_until.ns)
+        if (ms > 0 && !breaker->settings.off && until.ns > breaker->paused_until.ns)
                 breaker->paused_until = until;
 }
 

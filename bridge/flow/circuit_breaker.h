@@ -115,7 +115,7 @@ void bridge_breaker_fail_route(bridge_breaker *breaker, const bridge_verdict *ve
 
 /* --- Other inputs, and the reported state ------------------------------------------------------- */
 
-/* Send nothing for `ms`, as Retry-After asks. */
+/* Send nothing for `ms`, as Retry-After asks; 0 changes nothing. */
 void bridge_breaker_pause(bridge_breaker *breaker, int64_t ms, cel_time now);
 
 /* Another route has found that the server is unreachable, or reachable again. */

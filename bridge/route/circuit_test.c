@@ -386,3 +386,25 @@ TEST(the_end_of_an_outage_is_told_also_after_a_reload_or_a_refusal)
                 world_free(w);
         }
 }
+
+TEST(retry_after_pauses_the_route_unless_the_failure_is_attributed_to_its_event)
+{
+        static const struct {
+                bool follows_success, pauses;
+        } failures[] = {{true, true}, {false, true}, {true, false}, {true, false}, {false, true}};
+        world *w = world_new("http://api/a", "http://api/b");
+        bridge_attempts attempts = {0};
+        step locked = {.route = &w->routes[0],
+                       .outcome = {.status = 503, .verdict = {.class = BRIDGE_THROTTLE}},
+                       .asked_ms = 60000,
+                       .attempts = &attempts};
+
+        for (size_t i = 0; i < sizeof(failures) / sizeof(failures[0]); i++) {
+                fixture_advance_ms(&w->f, locked.asked_ms);
+                if (failures[i].follows_success)
+                        answer(w, locked.route, 200);
+                CHECK_RESULT(fixture_spawn(&w->f, "report", report, &locked), 0);
+                CHECK_INT(locked.route->breaker.state == BRIDGE_BREAKER_OPEN, failures[i].pauses);
+        }
+        world_free(w);
+}

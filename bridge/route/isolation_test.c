@@ -48,7 +48,7 @@ static bridge_diagnosis attempt(cel_ctx *ctx, bridge_route *route, const char *k
                 outcome.verdict = bridge_verdict_of_status(&route->config->verdicts, status);
         CHECK_INT(bridge_tenant_enter(&d, &(bridge_event){.notification = &n}), 0);
         bridge_tenant_send(&d, now);
-        bridge_diagnosis diagnosis = bridge_tenant_record(ctx, &d, &outcome, 0);
+        bridge_diagnosis diagnosis = bridge_tenant_record(ctx, &d, &outcome);
 
         bridge_tenant_leave(&d, now);
         attempts->history.n++;

@@ -37,7 +37,7 @@ typedef struct bridge_verdict {
         bool for_good;         /* a ROUTE that no time heals: an operator must */
         bool is_accepted_4xx; /* `status` has made a 4xx an OK, which may hold for only one event of a batch */
         bool is_accepted_429; /* that 4xx is a 429, so a batch must wait before it is split */
-        const char *why; /* static */
+        const char *why;      /* static */
 } bridge_verdict;
 
 typedef struct bridge_status_rule {

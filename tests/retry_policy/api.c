@@ -129,6 +129,8 @@ static void execute(api *a, request *r)
         else if (is_noisy(s, r->event->tenant) && s->tenant_latency_ms)
                 ms = s->tenant_latency_ms;
         r->status = r->event->poison ? s->poison.status : s->success_status;
+        r->has_poison = r->event->poison;
+        r->retry_after_s = r->event->poison ? s->poison.retry_after_s : 0;
         r->ended_ms = schedule_work(a, r->began_ms, ms);
         a->history->executions += !r->event->poison && r->ended_ms != NEVER;
 }

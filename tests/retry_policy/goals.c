@@ -29,6 +29,7 @@ const goal_text goal_texts[GOALS] = {
         [GOAL_LIMIT_USED] = {"limit-used", "of the rate limit delivered", true},
         [GOAL_LIMIT_REQUESTS] = {"limit-requests", "requests per delivered event", false},
         [GOAL_RETRY_AFTER] = {"retry-after", "requests before Retry-After had passed", false},
+        [GOAL_LOCKED] = {"locked", "pauses that poison messages caused", false},
         [GOAL_EXECUTIONS] = {"executions", "executions per event", false},
         [GOAL_OTHER_TENANTS] = {"other-tenants", "s delay of the other tenants", false},
         [GOAL_TENANT_GONE] = {"tenant-gone", "s until an event is dead-lettered", false},
@@ -170,6 +171,8 @@ static int64_t run_ms(const trial *t)
         if (status == NO_RESPONSE || t->settings.breaker_open_ms ||
             t->run->n > (status_is_throttling(status) ? 2000 : 30000))
                 return NEVER;
+        if (t->scenario->poison.retry_after_s) /* one pause each, with jitter */
+                return t->run->n * SECOND * t->scenario->poison.retry_after_s * 11 / 10;
         if (status == 429) /* the pace slows down to one first attempt in 5 s */
                 return t->run->n * 5 * SECOND;
         return t->run->n * SECOND / first_attempts_per_s(status);
@@ -620,30 +623,60 @@ static void judge_limit(const trial *t)
         add_score(t, GOAL_LIMIT_REQUESTS, (double)h->requests_n / (double)settled, 3);
 }
 
-/* A request that begins in the same millisecond as the response arrives is not counted, nor is a batch that was already filling. */
+static bool shares_breaker(const trial *t, const request *r, const event *e)
+{
+        return !t->settings.isolated || e->tenant == r->event->tenant;
+}
+
+/* Does the Retry-After of `r` hold for this event? A poison message's retry speaks only for the request's own events. */
+static bool must_wait(const trial *t, const request *r, const event *e)
+{
+        return r->is_retry && r->has_poison ? e == r->event : shares_breaker(t, r, e);
+}
+
+/* Is a request sent before the Retry-After of `r` has passed, for an event that `counts`? A request that begins in the same millisecond as the
+ * response arrives is left out, and so is a batch that was already filling. */
+static bool has_early_request(const trial *t, const request *r,
+                              bool (*counts)(const trial *t, const request *r, const event *e))
+{
+        const request *end = t->history->requests + t->history->requests_n;
+
+        for (const request *later = r + 1;
+             later < end && later->began_ms < r->ended_ms + r->retry_after_s * SECOND; later++)
+                if (later->began_ms > r->ended_ms + (t->settings.batch ? LINGER_MS : 0) && later->event &&
+                    counts(t, r, later->event))
+                        return true;
+        return false;
+}
+
 static void judge_retry_after(const trial *t)
 {
         const history *h = t->history;
-        const request *end = h->requests + h->requests_n;
         size_t judged = 0, early = 0;
 
         if (t->settings.breaker_off)
                 return;
-        for (const request *r = h->requests; r < end; r++) {
-                if (r->retry_after_s == 0)
-                        continue;
-                judged++;
-                for (const request *later = r + 1;
-                     later < end && later->began_ms < r->ended_ms + r->retry_after_s * SECOND; later++)
-                        if (later->began_ms > r->ended_ms + (t->settings.batch ? LINGER_MS : 0) &&
-                            later->event &&
-                            (!t->settings.isolated || later->event->tenant == r->event->tenant)) {
-                                early++;
-                                break;
-                        }
+        for (const request *r = h->requests; r < h->requests + h->requests_n; r++) {
+                judged += r->retry_after_s > 0;
+                early += r->retry_after_s > 0 && has_early_request(t, r, must_wait);
         }
         if (judged > 0)
                 add_score(t, GOAL_RETRY_AFTER, (double)early, 0);
+}
+
+/* Only its first failure lets a poison message pause the route or its tenant. The pauses count while good events are still published. */
+static void judge_locked(const trial *t)
+{
+        const history *h = t->history;
+        int64_t until_ms = h->events[h->events_n - 1].published_ms -
+                           t->scenario->poison.retry_after_s * SECOND;
+        size_t pauses = 0;
+
+        if (t->scenario->poison.retry_after_s == 0)
+                return;
+        for (const request *r = h->requests; r < h->requests + h->requests_n && r->ended_ms < until_ms; r++)
+                pauses += r->has_poison && r->event->poison && !has_early_request(t, r, shares_breaker);
+        add_score(t, GOAL_LOCKED, (double)pauses, (double)h->poison_n);
 }
 
 static void judge_executions(const trial *t)
@@ -702,6 +735,7 @@ void judge(const history *h, const history *ideal, score ret_scores[GOALS])
         judge_lockout(&t);
         judge_limit(&t);
         judge_retry_after(&t);
+        judge_locked(&t);
         judge_executions(&t);
         if (s->settings.ordered)
                 add_score(&t, GOAL_ORDER, (double)h->overtaken, 0);

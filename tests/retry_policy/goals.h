@@ -25,6 +25,7 @@ typedef enum goal {
         GOAL_LIMIT_USED,
         GOAL_LIMIT_REQUESTS,
         GOAL_RETRY_AFTER,
+        GOAL_LOCKED,
         GOAL_EXECUTIONS,
         GOAL_OTHER_TENANTS,
         GOAL_TENANT_GONE,

@@ -26,6 +26,7 @@ typedef struct request {
         int status;
         unsigned retry_after_s;
         bool is_retry;
+        bool has_poison; /* the request failed because of a poison message, which may be another event of its batch */
         bool hit_outage; /* that affects all requests */
 } request;
 

@@ -418,6 +418,46 @@ static void add_ordered_poison(const table *t)
                 }
 }
 
+/* --- Retry-After on each kind of route -------------------------------------------------------- */
+
+static void add_route_kinds(const table *t, scenario s, const char *name, int status)
+{
+        static const struct {
+                const char *name;
+                settings settings;
+                unsigned tenants;
+        } kinds[] = {
+                {"unordered", {0}, 500},
+                {"ordered", {.ordered = true}, 500},
+                {"batched", {.concurrency = 80, .batch = 20}, 500},
+                {"tenants", {.isolated = true}, 3},
+        };
+
+        for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+                s.settings = kinds[i].settings;
+                s.tenants = kinds[i].tenants;
+                add(t, s, "retry-after-%s-%d.%s", name, status, kinds[i].name);
+        }
+}
+
+/* The API locks single records. In the opposite cases, Retry-After holds for all events. */
+static void add_retry_after(const table *t)
+{
+        EACH (status, 429, 503) {
+                scenario s = {.streams = {steady(3, 15 * MINUTE, 0), at_once(1, 1)},
+                              .poison = {status, .retry_after_s = 60}};
+
+                add_route_kinds(t, s, "1-locked", status);
+                s.streams[1] = (stream){5 * SECOND, 5, .per_s = 0.1, .poison_share = 1};
+                add_route_kinds(t, s, "5-locked", status);
+                s = (scenario){.streams = {at_once(1000, 0)}, .limit = {status, 1, .retry_after_s = 10}};
+                add_route_kinds(t, s, "limit", status);
+                s = (scenario){.streams = {steady(0.3, 15 * MINUTE, 0)},
+                               .outage = {status, MINUTE, 10 * MINUTE, .retry_after_s = 60}};
+                add_route_kinds(t, s, "maintenance", status);
+        }
+}
+
 /* --- The grid: each fault under each load ----------------------------------------------------- */
 
 /* Events are published for `ms`. */
@@ -470,7 +510,7 @@ static void add_grid(const table *t)
         add_loads(t, (scenario){.idle_ms = SECOND / 2}, 15 * MINUTE, 0, "closes-idle");
         add_loads(t, (scenario){.flakiness = {500, 0.01}}, 30 * MINUTE, 0, "random-1%-500");
         add_loads(t, (scenario){.flakiness = {503, 0.2}}, 30 * MINUTE, 0, "random-20%-503");
-        add_loads(t, (scenario){.poison = {500, 9 * SECOND, false}}, HOUR, 0.003, "poison-crashes");
+        add_loads(t, (scenario){.poison = {500, .latency_ms = 9 * SECOND}}, HOUR, 0.003, "poison-crashes");
         EACH (percent, 1, 10, 50)
                 EACH (status, 401, 404, 422, 500) {
                         snprintf(name, sizeof(name), "poison-%d%%-%d", percent, status);
@@ -511,5 +551,6 @@ void scenario_each_row(void (*on_row)(const scenario *s, void *arg), void *arg)
         add_tenants(&t);
         add_tenant_backlogs(&t);
         add_ordered_poison(&t);
+        add_retry_after(&t);
         add_grid(&t);
 }

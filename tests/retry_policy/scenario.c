@@ -170,6 +170,8 @@ static void describe_faults(const scenario *s, FILE *to)
                         status_name(s->poison.status));
         if (s->poison.latency_ms)
                 fprintf(to, " after %g s", seconds(s->poison.latency_ms));
+        if (s->poison.retry_after_s)
+                fprintf(to, ", Retry-After %u", s->poison.retry_after_s);
         if (s->outage.status)
                 describe_outage(&s->outage, to);
         if (s->limit.status)

@@ -41,6 +41,7 @@ typedef struct poison {
         int status;
         int64_t latency_ms; /* 0: as for a success */
         bool one_tenant;    /* every event of that tenant is a poison message */
+        unsigned retry_after_s;
 } poison;
 
 /* The API fails all requests for a while. */

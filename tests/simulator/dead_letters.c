@@ -130,7 +130,7 @@ static bool has_grown_old(unsigned n, unsigned route)
                 if (a->event != n)
                         continue;
                 age_ms += MIN(a->ended_ms - a->began_ms, TIMEOUT_MS) +
-                          (a->status == 429 ? BACKOFF_MS_MAX : backoff_ms);
+                          (a->has_retry_after ? BACKOFF_MS_MAX : backoff_ms);
                 backoff_ms = MIN(2 * backoff_ms, BACKOFF_MS_MAX);
         }
         return age_ms >= limit_s * INT64_C(1000);

@@ -354,6 +354,22 @@ static void draw_pasts(uint64_t *dice, const plan *p)
                 e->past = draw_below(dice, 2) ? usual : draw_below(dice, PASTS);
 }
 
+/* The API locks a few records. A lock ends after some refusals, because such a poison message would otherwise last until max_age. */
+static void draw_locks(uint64_t *dice, const plan *p)
+{
+        if (draw_below(dice, 3) > 0 || plan_has_calls() || p->has_body_verdicts)
+                return;
+        for (unsigned i = 1 + draw_below(dice, POISON_MAX); i > 0; i--) {
+                event *e = &sim.events[1 + draw_below(dice, p->events_n)];
+
+                if (e->is_bad || e->is_poison)
+                        continue;
+                e->is_locked = true;
+                e->status = (int)ONE_OF(dice, 429, 503);
+                e->refusals_left = ONE_OF(dice, 2, 4, 6);
+        }
+}
+
 /* Hours cost CPU time, so few runs have such an outage. */
 static void draw_outage(uint64_t *dice, plan *p)
 {
@@ -416,6 +432,7 @@ void plan_draw(uint64_t seed)
         add_backoff_at_mem_max(p);
         draw_pasts(&seed, p);
         draw_outage(&seed, p);
+        draw_locks(&seed, p);
         p->has_quick_retry = draw_below(&seed, 4) > 0 && !needs_backoff_cap(p);
         sim.dice = seed ^ UINT64_C(0x5555555555555555);
         sim.fault_dice = ~seed;

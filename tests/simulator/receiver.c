@@ -15,6 +15,7 @@ typedef struct response {
         int status;
         int statuses[BATCH_MAX]; /* of each event; 0: the API has skipped it */
         bool is_shared;          /* several events have one status */
+        bool has_retry_after;
         char body[BODY_BYTES_MAX];
 } response;
 
@@ -127,8 +128,11 @@ static void decide_together(const request *rq, int status, response *rs)
         for (const unsigned *n = rq->events; *n && status == 200; n++)
                 if (sim.events[*n].is_bad && !sim.events[*n].is_mended)
                         status = lasting_status(&sim.events[*n]);
-        for (const unsigned *n = rq->events; *n && status == 200; n++)
+        for (const unsigned *n = rq->events; *n && status == 200; n++) {
                 status = choose_status(&sim.events[*n]);
+                rs->has_retry_after = status == 503 && sim.events[*n].is_locked;
+        }
+        rs->has_retry_after |= status == 429;
         rs->status = status;
         rs->is_shared = rq->events[1] != 0;
         for (size_t i = 0; rq->events[i]; i++)
@@ -199,7 +203,7 @@ static int write_response(cel_ctx *ctx, cel_stream *stream, const request *rq, c
         int n = snprintf(text, sizeof(text),
                          "HTTP/1.1 %d \r\n%sContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
                          rs->status,
-                         rs->status == 429       ? retry_after
+                         rs->has_retry_after     ? retry_after
                          : rs->status / 100 == 3 ? "Location: /elsewhere\r\n"
                                                  : "",
                          strlen(rs->body), rs->body);
@@ -277,6 +281,7 @@ static int handle_request(cel_ctx *ctx, cel_stream *stream, const request *rq)
 
                 a->status = rs.statuses[i];
                 a->is_shared = rs.is_shared;
+                a->has_retry_after = rs.has_retry_after;
                 a->is_complete = state_for(rq) != API_BREAKING_OFF;
                 tell("API", "answers " MARK " with %d", rq->events[i], rs.statuses[i]);
                 e->routes[rq->route].is_delivered |= rs.statuses[i] == 200;

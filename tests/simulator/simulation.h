@@ -44,7 +44,7 @@ enum {
         ADMIN_PORT = 9180,
         BACKOFF_MS_BASE = 1000,
         BACKOFF_MS_MAX = 30 * 1000, /* `backoff.cap` */
-        RETRY_AFTER_MS = 20 * 1000, /* of each 429 */
+        RETRY_AFTER_MS = 20 * 1000, /* of each 429, and of the 503 for a locked event */
         ID_BYTES = 80,
         RESPONSE_BYTES_MAX = 16384, /* of a bridge's response to a client */
         TIMEOUT_MS = 10 * 1000,     /* of the bridge's requests, and of those that come to it */
@@ -185,6 +185,7 @@ typedef struct event {
         bool is_garbled; /* bad, and not JSON */
         bool is_unsendable; /* garbled or unmatched: it becomes one dead letter for all routes, without a request */
         bool is_poison;         /* the API always fails it, with a status that is retried */
+        bool is_locked;         /* its refusals are 429 or 503, with Retry-After */
         unsigned refusals_left; /* until the API takes it */
         int status;             /* with which the API rejects or fails it; 0: 400, or 500 and 502 in turn */
         bool is_mended;         /* the API now accepts it, although it was bad or poison */
@@ -294,6 +295,7 @@ typedef struct attempt {
         int status;                 /* for this event; 0: there was no response */
         bool is_complete;           /* the whole response was sent */
         bool is_shared;             /* the status is that of a batch of several events */
+        bool has_retry_after;
 } attempt;
 
 typedef enum excuse {
