@@ -664,7 +664,9 @@ TEST(what_is_json_is_sent_as_json_that_apis_can_read_however_it_is_labelled)
                 {"application/vnd.shop+json; Charset=\"latin1\"; v=1", NULL, "[\"\xe9\"]",
                  "application/vnd.shop+json; Charset=utf-8; v=1", "[\"\xc3\xa9\"]"},
                 {"text/plain; charset=latin1", NULL, "\xe9", "text/plain; charset=latin1", "\xe9"},
-                {"text/plain", "latin1", "\xe9", "text/plain", "\xe9"},
+                {"text/plain", "latin1", "\xe9", "text/plain; charset=latin1", "\xe9"},
+                {"text/plain; charset=cp850", "latin1", "\x82", "text/plain; charset=cp850", "\x82"},
+                {"text/plain", "latin1", "\xc3\xa9", "text/plain", "\xc3\xa9"},
         };
 
         for (size_t i = 0; i < sizeof(messages) / sizeof(messages[0]); i++) {
