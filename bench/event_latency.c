@@ -131,7 +131,7 @@ int main(int argc, char **argv)
         amqp_connection_close(conn, AMQP_REPLY_SUCCESS);
         amqp_destroy_connection(conn);
         if (strcmp(argv[7], "sink") == 0) {
-                printf("%d\n", sink_listen(&fd));
+                printf("%d\n", sink_listen(0, &fd));
                 fflush(stdout);
                 getchar();
         }

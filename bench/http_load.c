@@ -54,9 +54,11 @@ static int publish(cel_ctx *ctx, job *j)
 /* Returns whether the answer is whole. */
 static bool is_whole(const char *answer, size_t n)
 {
-        const char *end = strstr(answer, "\r\n\r\n"), *length = strstr(answer, "Content-Length: ");
+        const char *end = strstr(answer, "\r\n\r\n"), *length = strcasestr(answer, "Content-Length: ");
 
-        return end && length &&
+        if (end && !length) /* Camel sends chunks */
+                return strstr(end, "\r\n0\r\n\r\n") != NULL;
+        return end &&
                n >= (size_t)(end + 4 - answer) + strtoul(length + strlen("Content-Length: "), NULL, 10);
 }
 

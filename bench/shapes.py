@@ -6,7 +6,7 @@ from typing import Any
 
 from parts import process
 
-NOVA, WEBHOOK, ORDER = 'nova', 'webhook', 'order'
+NOVA, WEBHOOK, ORDER, SMALL_ORDER = 'nova', 'webhook', 'order', 'small-order'
 ID = 32 * '#'  # events.c writes the event's number here
 UUID, TIME = '5e3f2a86-8d5c-4c8a-b5a7-6f2f3f0c9d11', '2026-01-01T00:00:00Z'
 
@@ -54,7 +54,7 @@ def make_order(line_count: int = 854) -> dict[str, Any]:
     return {'message_id': ID, 'created_at': TIME, 'lines': lines, 'customer': {'id': ID}}
 
 
-PATTERNS = {NOVA: json.dumps(make_notification()), WEBHOOK: json.dumps(make_webhook()), ORDER: json.dumps(make_order())}
+PATTERNS = {NOVA: json.dumps(make_notification()), WEBHOOK: json.dumps(make_webhook()), ORDER: json.dumps(make_order()), SMALL_ORDER: json.dumps(make_order(7))}
 PAYLOADS = {'1kB': make_order(7), '5kB': json.loads(make_notification()['oslo.message']), '24kB': make_webhook(), '100kB': make_order()}  # of plain events
 
 

@@ -33,12 +33,14 @@ static void expect(int ok, const char *what)
         exit(1);
 }
 
-int sink_listen(int *ret_fd)
+int sink_listen(int port, int *ret_fd)
 {
         struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
         socklen_t bytes = sizeof(address);
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
+        address.sin_port = htons((uint16_t)port);
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
         expect(fd >= 0 && bind(fd, (struct sockaddr *)&address, bytes) == 0 && listen(fd, BACKLOG) == 0 &&
                        getsockname(fd, (struct sockaddr *)&address, &bytes) == 0,
                "listen");

@@ -10,8 +10,8 @@
 /* Called for each request with the number in its body's message_id. Returns true for a 204, and false for a 500. */
 typedef bool (*sink_fn)(long number, void *arg);
 
-/* Listen on 127.0.0.1 at a port that is free, which is returned. */
-int sink_listen(int *ret_fd);
+/* Listen on 127.0.0.1 at `port`, or with 0 at a free port. Returns the port. */
+int sink_listen(int port, int *ret_fd);
 
 /* Serve until on_request() has counted `*remaining` down to 0. on_request() and the response follow a request after `delay_ms`. */
 void sink_serve(int fd, const long *remaining, long delay_ms, sink_fn on_request, void *arg);

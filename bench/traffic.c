@@ -2,9 +2,9 @@
  *
  * The publisher and the API at the two ends of a bridge, with a ledger of all events. traffic.py runs this program.
  *
- *     traffic URL EXCHANGE KEY notifications|payments|PATTERN-FILE BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS WARM-UP-SECONDS
+ *     traffic URL EXCHANGE KEY notifications|payments|PATTERN-FILE BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS WARM-UP-SECONDS PORT
  *
- * 1. Publishes BACKLOG events, prints the API's port, and waits for a line of input.
+ * 1. Publishes BACKLOG events, prints the API's port, and waits for a line of input. PORT 0 selects a free port.
  * 2. Publishes for SECONDS. With PER-SECOND 0, it keeps BACKLOG events ahead of the API. After WARM-UP-SECONDS of that time, unless they are
  *    0, prints a line as in step 3.
  * 3. Prints the number of accepted events, and the seconds since step 2 began. With SECONDS 0, this happens when the API has accepted the
@@ -183,9 +183,9 @@ int main(int argc, char **argv)
         pthread_t publisher;
         int listener;
 
-        if (argc != 11 || !read_arguments(&t, argv)) {
+        if (argc != 12 || !read_arguments(&t, argv)) {
                 fprintf(stderr,
-                        "usage: %s URL EXCHANGE KEY notifications|payments|PATTERN-FILE BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS WARM-UP-SECONDS\n",
+                        "usage: %s URL EXCHANGE KEY notifications|payments|PATTERN-FILE BACKLOG SECONDS PER-SECOND FAIL-PERCENT RESPONSE-MS WARM-UP-SECONDS PORT\n",
                         argv[0]);
                 return 2;
         }
@@ -196,10 +196,11 @@ int main(int argc, char **argv)
                 return 1;
         }
         setlinebuf(stdout);
+        int port = sink_listen((int)strtol(argv[11], NULL, 10), &listener);
         t.broker = peer_connect(argv[1]);
         while (t.published < t.backlog)
                 publish_event(&t, now_s());
-        printf("%d\n", sink_listen(&listener));
+        printf("%d\n", port);
         getchar();
 
         t.begun_s = now_s();

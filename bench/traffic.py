@@ -2,6 +2,7 @@
 """A queue between the publisher and the API of traffic.c, and the programs that can deliver its events."""
 import contextlib
 import json
+import re
 import statistics
 import time
 from collections.abc import Iterator, Sequence
@@ -9,7 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Optional
 
 from programs import BUILD, HEAR_S, NODE, Program, amqp_url
-from parts import process, program
+from parts import RabbitMQ, process, program
 from parts.rabbitmq import Vhost
 from shapes import NOVA, ORDER, PATTERNS, WEBHOOK, write_pattern
 
@@ -40,18 +41,20 @@ class Ledger(NamedTuple):
 
 
 class Traffic(Program):
-    """The backlog is in the queue when the constructor returns. answer() starts the publisher and the API."""
+    """The backlog is in the queue when the constructor returns. answer() starts the publisher and the API.
+
+    A contender that already runs needs its `port`, and may have prefetched a part of the backlog."""
 
     def __init__(self, vhost: Vhost, kind: str, backlog: int = 0, seconds: float = 0, per_second: float = 0, fail_percent: int = 0,
-                 queue: str = QUEUE, response_ms: int = 0, warm_up_s: float = 0) -> None:
+                 queue: str = QUEUE, response_ms: int = 0, warm_up_s: float = 0, port: int = 0) -> None:
         super().__init__('traffic', [BUILD / 'bench/traffic', amqp_url(vhost), EXCHANGE, f'{queue}.info', write_pattern(kind) if kind in PATTERNS else kind,
-                                     backlog, warm_up_s + seconds, per_second, fail_percent, response_ms, warm_up_s])
+                                     backlog, warm_up_s + seconds, per_second, fail_percent, response_ms, warm_up_s, port])
         self._patience_s = warm_up_s + seconds + LAST_RETRY_S
         self._warm_up_lines = 1 if warm_up_s else 0
         self.port = int(self.hear(0, 'its port', LAST_RETRY_S))
         self.url = f'http://127.0.0.1:{self.port}'
         until = time.monotonic() + HEAR_S
-        while count_ready(vhost, queue) < backlog:
+        while not port and count_ready(vhost, queue) < backlog:
             if time.monotonic() > until:
                 raise RuntimeError(f'{backlog} events were published, but the queue has only {count_ready(vhost, queue)}')
             time.sleep(0.05)
@@ -95,6 +98,10 @@ def new_vhost(broker: Any, arguments: dict[str, Any], queues: Sequence[str] = (Q
 def count_ready(vhost: Vhost, queue: str = QUEUE) -> int:
     with vhost.channel() as channel:
         return int(channel.queue_declare(queue, passive=True).message_count)
+
+
+def count_confirms(broker: RabbitMQ) -> int:
+    return sum(map(int, re.findall(r'messages_confirmed_total => (\d+)', broker.evaluate('rabbit_global_counters:overview()'))))
 
 
 def start_bridge(config: str, command: Optional[list[Any]] = None) -> Program:

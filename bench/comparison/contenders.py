@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The bridges and the workers, each with a virtual host of its own."""
+import contextlib
+import json
+import os
+import sys
+import time
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import amqp
+
+from programs import BUILD, HEAR_S, ROOT, Program, amqp_url
+from parts import process
+from shapes import PAYLOADS
+from traffic import PLAIN, QUEUE, QUORUM, new_vhost, route_config, start_bridge, start_inbound_bridge
+
+from comparison.install import CAMEL_CLASSES, GO_PROGRAM, PYTHON_PACKAGES
+from comparison.ledger import EVENTS_MAX, Ledger
+
+BRIDGES = BRIDGE, GO, CAMEL = 'bridge', 'Go', 'Camel'
+WORKERS = ASYNC, AIO_PIKA, FASTSTREAM, DEF, DRAMATIQ, CELERY = 'worker-async', 'aio-pika', 'FastStream', 'worker-def', 'Dramatiq', 'Celery'
+COMPARED_WITH = {GO: BRIDGE, CAMEL: BRIDGE, AIO_PIKA: ASYNC, FASTSTREAM: ASYNC, DRAMATIQ: DEF, CELERY: DEF}  # by rival
+NEED_DELAY_QUEUE = GO, CAMEL, AIO_PIKA, FASTSTREAM
+OUTBOUND, INBOUND = 'outbound', 'inbound'
+HANDLERS, WORKER_PREFETCH = 4, 16
+GOGC = os.environ.get('GOGC', '400')
+DATA = json.dumps(PAYLOADS['1kB'])
+
+
+class Contender(contextlib.ExitStack):
+    """`direction` and `concurrency` apply only to a bridge. `port` is the API's for an outbound bridge, and otherwise the bridge's."""
+
+    def __init__(self, broker: Any, name: str, retry_s: int = 1, direction: str = OUTBOUND, concurrency: int = 16) -> None:
+        super().__init__()
+        self.name, self.direction, self.concurrency = name, direction, concurrency
+        self.port, self.published = process.free_port(), 0
+        self.ledger = Ledger(os.path.join(process.make_folder(in_memory=True), 'ledger'))
+        self.vhost = self.enter_context(new_vhost(broker, QUORUM, [] if name in (DRAMATIQ, CELERY) else [QUEUE]))
+        self.vhost.set_default_queue_type('quorum')
+        self.channel = self.enter_context(self.vhost.channel())
+        if name in NEED_DELAY_QUEUE and direction == OUTBOUND:
+            self._add_delay_queue(retry_s)
+
+    def _add_delay_queue(self, seconds: int) -> None:
+        self.channel.queue_declare('delay', durable=True, auto_delete=False, arguments={**QUORUM, 'x-message-ttl': 1000 * seconds})
+        for source, target in (QUEUE, 'delay'), ('delay', QUEUE):
+            self.vhost.set_policy(source, f'^{source}$', {'dead-letter-exchange': '', 'dead-letter-routing-key': target,
+                                                          'dead-letter-strategy': 'at-least-once', 'overflow': 'reject-publish'})
+
+    def _start_bridge(self) -> Program:
+        if self.name == BRIDGE and self.direction == INBOUND:
+            program, self.port = start_inbound_bridge(self.vhost, self.concurrency)
+            return program
+        if self.name == BRIDGE:
+            return start_bridge(route_config(self.vhost, PLAIN, f'http://127.0.0.1:{self.port}', concurrency=self.concurrency))
+        command = ['env', f'GOGC={GOGC}', str(GO_PROGRAM)] if self.name == GO else ['java', '-cp', f'{CAMEL_CLASSES}:{CAMEL_CLASSES}/*', 'Bridge']
+        program = Program(self.name, [*command, self.direction, amqp_url(self.vhost), QUEUE, self.port, self.concurrency])
+        program.await_log('READY')
+        return program
+
+    def _start_worker(self) -> Program:
+        url, packages = (amqp_url(self.vhost), PYTHON_PACKAGES) if self.name in COMPARED_WITH else (self.vhost.url(), BUILD / 'python')
+        settings = {'name': self.name, 'url': url, 'queue': QUEUE, 'ledger': self.ledger.path, 'handlers': HANDLERS, 'prefetch': WORKER_PREFETCH}
+        variables = [f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}', f'dramatiq_queue_prefetch={WORKER_PREFETCH}']
+        module = ['comparison.worker_programs']
+        if self.name == DRAMATIQ:
+            module = ['dramatiq', 'comparison.worker_programs:set_up_dramatiq', '--processes=1', f'--threads={HANDLERS}']
+        return Program(self.name, ['env', *variables, sys.executable, '-S', '-m', *module])  # -S hides the system's packages
+
+    def start(self) -> None:
+        self.program = self.enter_context(self._start_bridge() if self.name in BRIDGES else self._start_worker())
+        if self.direction == OUTBOUND and not self.wait(self._has_consumer, step_s=0.2):
+            raise RuntimeError(f'{self.name} does not consume its queue after {HEAR_S} s')
+
+    def _has_consumer(self) -> bool:
+        with contextlib.suppress(amqp.NotFound), self.vhost.channel() as channel:
+            return bool(channel.queue_declare(QUEUE, passive=True).consumer_count)
+        return False
+
+    def wait(self, holds: Callable[[], bool], seconds: float = HEAR_S, step_s: float = 0.02) -> bool:
+        deadline = time.monotonic() + seconds
+        while not (has_held := holds()) and time.monotonic() < deadline:
+            self.program.check_running()
+            time.sleep(step_s)
+        return has_held
+
+    def wait_handled(self, numbers: range, seconds: float = HEAR_S) -> bool:
+        return self.wait(lambda: self.ledger.count_handled(numbers) == len(numbers), seconds)
+
+    def _make_message(self, number: int, failures: int, seconds: float) -> amqp.Message:
+        body, headers = f'{{"number": {number}, "failures": {failures}, "seconds": {seconds}, "data": {DATA}}}', None
+        if self.name == CELERY:
+            body, headers = f'[[{body}], {{}}, {{}}]', {'task': 'book', 'id': str(number)}
+        elif self.name == DRAMATIQ:
+            body = (f'{{"queue_name": "{QUEUE}", "actor_name": "book", "args": [{body}], "kwargs": {{}}, "options": {{}}, '
+                    f'"message_id": "{number}", "message_timestamp": {int(1000 * time.time())}}}')
+        return amqp.Message(body, content_type='application/json', content_encoding='utf-8', delivery_mode=2, message_id=str(number),
+                            application_headers=headers)
+
+    def publish(self, failures: Iterable[int], seconds: float = 0) -> range:
+        """Publishes an event of the ledger for each item of `failures`. Returns the events' numbers."""
+        first, exchange = self.published, QUEUE if self.name == CELERY else ''  # Celery's delayed retries need its topic exchange
+        for count in failures:
+            if self.published == EVENTS_MAX:
+                raise RuntimeError(f'the ledger of {self.name} is full; measure fewer rows in one run')
+            amqp.Channel.basic_publish(self.channel, self._make_message(self.published, count, seconds), exchange, QUEUE)
+            self.published += 1
+        return range(first, self.published)
+
+    def cpu_us(self) -> float:
+        """Reads the clocks of clock_getcpuclockid(), which include the threads that have ended."""
+        return sum(time.clock_gettime_ns(~pid << 3 | 2) for pid in self.program.list_processes()) / 1000
+
+    def figures(self, cpu_us_before: float, events: float, seconds: float) -> dict[str, float]:
+        cpu_us = self.cpu_us() - cpu_us_before
+        if not events:
+            raise RuntimeError(f'{self.name} has completed no event in {seconds:.1f} s; raise --seconds')
+        peak_bytes = sum(process.rss_bytes(pid, at_most=True) for pid in self.program.list_processes())
+        return {'events': events, 'rate': events / seconds, 'cpu_us': cpu_us / events, 'memory_mib': peak_bytes / 2**20}

@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The workers. Dramatiq's command imports this module, so the settings are JSON in the variable CELADON_BENCH_WORKER.
+
+Each worker parses the event, acknowledges the event after its handler, and retries a failed event without a limit."""
+import asyncio
+import json
+import logging
+import os
+import types
+from typing import Any
+
+from comparison.ledger import Ledger
+
+SETTINGS = types.SimpleNamespace(**json.loads(os.environ['CELADON_BENCH_WORKER']))
+LEDGER = Ledger(SETTINGS.ledger)
+BACKOFF_S_MIN, BACKOFF_S_MAX = 1, 30  # as in Celadon's worker
+
+
+def book(event: dict[str, Any]) -> None:
+    LEDGER.handle_in_thread(event)
+
+
+async def run_celadon() -> None:
+    import celadon.aio
+
+    async def handle_in_loop(event: Any) -> None:
+        await LEDGER.handle_in_loop(event.payload)
+
+    def handle_in_thread(event: Any) -> None:
+        LEDGER.handle_in_thread(event.payload)
+
+    handle = handle_in_loop if SETTINGS.name == 'worker-async' else handle_in_thread
+    async with celadon.aio.connect(f'{SETTINGS.url}?rabbit_qos_prefetch_count={SETTINGS.prefetch}') as bus:
+        async with bus.worker(handle, queue=SETTINGS.queue, concurrency=SETTINGS.handlers):
+            await celadon.aio.stopped()
+
+
+async def run_aio_pika() -> None:
+    import aio_pika
+
+    slots = asyncio.Semaphore(SETTINGS.handlers)
+
+    async def handle(message: Any) -> None:
+        try:  # message.process() needs more CPU time
+            async with slots:
+                await LEDGER.handle_in_loop(json.loads(message.body))
+        except Exception:
+            logging.exception('the event is retried later')
+            await message.reject()
+        else:
+            await message.ack()
+
+    async with await aio_pika.connect_robust(SETTINGS.url) as connection:
+        channel = await connection.channel()
+        await channel.set_qos(prefetch_count=SETTINGS.prefetch)
+        await (await channel.get_queue(SETTINGS.queue)).consume(handle)
+        await asyncio.Future()
+
+
+async def run_faststream() -> None:
+    from faststream import AckPolicy, FastStream
+    from faststream.rabbit import Channel, RabbitBroker, RabbitQueue
+
+    slots = asyncio.Semaphore(SETTINGS.handlers)
+    broker = RabbitBroker(SETTINGS.url, default_channel=Channel(prefetch_count=SETTINGS.prefetch), logger=logging.getLogger('worker'))
+
+    @broker.subscriber(RabbitQueue(SETTINGS.queue, declare=False), ack_policy=AckPolicy.REJECT_ON_ERROR)
+    async def handle(event: dict) -> None:
+        async with slots:
+            await LEDGER.handle_in_loop(event)
+
+    await FastStream(broker).run()
+
+
+def set_up_dramatiq() -> None:
+    """The queues get the virtual host's default type."""
+    import dramatiq
+    from dramatiq.brokers.rabbitmq import RabbitmqBroker
+
+    dramatiq.set_broker(RabbitmqBroker(url=SETTINGS.url, confirm_delivery=True))
+    dramatiq.actor(book, queue_name=SETTINGS.queue, max_retries=None, min_backoff=1000 * BACKOFF_S_MIN, max_backoff=1000 * BACKOFF_S_MAX)
+    logging.disable(logging.INFO)
+
+
+def run_celery() -> None:
+    import celery
+
+    app = celery.Celery(broker=SETTINGS.url)
+    app.conf.update(task_default_queue=SETTINGS.queue, task_default_queue_type='quorum', task_default_exchange_type='topic',
+                    task_acks_late=True, task_reject_on_worker_lost=True, broker_transport_options={'confirm_publish': True},
+                    task_ignore_result=True, worker_enable_remote_control=False, worker_prefetch_multiplier=SETTINGS.prefetch // SETTINGS.handlers)
+    app.task(book, name='book', autoretry_for=(Exception,), retry_backoff=BACKOFF_S_MIN, retry_backoff_max=BACKOFF_S_MAX, max_retries=None)
+    app.worker_main(['--quiet', 'worker', f'--concurrency={SETTINGS.handlers}', '--without-gossip', '--without-mingle', '--without-heartbeat'])
+
+
+if __name__ == '__main__':
+    if SETTINGS.name == 'Celery':
+        run_celery()
+    else:
+        logging.basicConfig(level=logging.WARNING)
+        asyncio.run({'aio-pika': run_aio_pika, 'FastStream': run_faststream}.get(SETTINGS.name, run_celadon)())
