@@ -2,6 +2,7 @@
 """Processes, folders and ports that do not outlive the run."""
 
 import atexit
+import ctypes
 import fcntl
 import functools
 import os
@@ -21,6 +22,7 @@ from . import stalls
 
 # A command's first words, which make it one of a user without rights. He may read what is in a folder of root's, where the checkout may be.
 NOBODY = ['setpriv', '--reuid=nobody', '--clear-groups', '--inh-caps=+dac_read_search', '--ambient-caps=+dac_read_search']
+SYS_PIDFD_OPEN = 434  # on x86-64 and on 64-bit ARM
 
 _guard = None
 _guard_lock = threading.Lock()
@@ -88,11 +90,19 @@ def wait_readable(descriptor, seconds):
     return bool(waiting.poll(1000 * seconds))
 
 
+def _open_pidfd(pid):
+    """conda-forge's Python, which `make test-pip` uses, has no os.pidfd_open()."""
+    descriptor = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), f'pidfd_open({pid})')
+    return descriptor
+
+
 def wait_end(process, seconds):
     """Wait until a process has ended; returns whether it has. It remains to be reaped by process.wait()."""
     if process.returncode is not None:
         return True
-    descriptor = os.pidfd_open(process.pid)
+    descriptor = _open_pidfd(process.pid)
     try:
         return wait_readable(descriptor, seconds)
     finally:
