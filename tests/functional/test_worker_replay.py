@@ -297,6 +297,15 @@ def test_a_replayed_event_has_its_origin_and_priority_and_no_header_of_its_failu
         assert event.properties.get('priority') == KINDS[queue][kind].get('x-celadon-retry-priority')
 
 
+@pytest.mark.parametrize('words', [['bus', 'move', RETRY, QUEUE], ['bridge', *REPLAY, '--limit', '1', '--queue', RETRY]], ids=['move', 'replay'])
+def test_another_programs_message_in_the_retry_queue_keeps_its_origin(bus, words):
+    declare(bus, RETRY, None)
+    bus.bind_queue(RETRY, 'shop', ['#'], durable=True)
+    bus.publish(b'{}', exchange='shop', key='order.paid')
+    assert run_program(*words, '--url', bus.url()).returncode == 0
+    assert bus.take(QUEUE, 1)[0].headers.items() >= ORIGIN.items()
+
+
 def test_bus_move_restores_the_priority_of_a_retry_unless_the_destination_is_a_retry_queue(bus):
     declare(bus, RETRY, None)
     for destination, expected in (QUEUE, (7, None)), ('renamed.retry', (None, 7)):
