@@ -74,9 +74,19 @@ def _describe_arguments(error: BaseException) -> str:
     return repr(text) if text else ''
 
 
+def _redacts_argument(error: BaseException) -> bool:
+    """Does the class's own repr() hide an argument that the default str() would show?"""
+    if type(error).__str__ is not BaseException.__str__ or type(error).__repr__ is BaseException.__repr__:
+        return False
+    shown = repr(error)
+    return any(repr(argument) not in shown and str(argument) not in shown for argument in error.args)
+
+
 def describe_error(error: BaseException) -> str:
     """Like repr(), but with nothing that Python's own traceback would not show."""
     try:
+        if _redacts_argument(error):
+            return type(error).__name__
         return _mask_urls(f'{type(error).__name__}({_describe_arguments(error)})')
     except Exception:  # such as from an argument whose database session is closed
         return type(error).__name__

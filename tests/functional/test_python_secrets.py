@@ -34,6 +34,11 @@ class ApiError(Exception):
         return 'HTTP 503'
 
 
+class RedactedError(Exception):
+    def __repr__(self):
+        return 'RedactedError(<redacted>)'
+
+
 class Context:
     def to_dict(self):
         return {'auth_token': SECRET}
@@ -89,6 +94,7 @@ async def test_a_dead_letter_describes_each_kind_of_exception_without_its_hidden
     request = aiohttp.RequestInfo('http://api/', 'GET', {'Authorization': SECRET}, 'http://api/')
     cases = [(aiohttp.ClientResponseError(request, (), status=503), '''ClientResponseError("503, message='', url='http://api/'")'''),
              (ApiError(503, SECRET), "ApiError('HTTP 503')"),
+             (RedactedError(SECRET), 'RedactedError'),
              (RuntimeError(ApiError(SECRET)), "RuntimeError(ApiError('HTTP 503'))"),
              (RuntimeError('failed', ApiError(SECRET)), "RuntimeError('failed', ApiError('HTTP 503'))"),
              (ExceptionGroup('tasks', [ApiError(SECRET), KeyError(1)]), "ExceptionGroup('tasks', [ApiError('HTTP 503'), KeyError(1)])"),
