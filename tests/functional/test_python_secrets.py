@@ -70,8 +70,8 @@ def sentry(caplog):
             event = sentry_sdk.utils.event_from_exception(record.exc_info, client.options)[0] if record.exc_info else {}
             client.capture_event({**event, 'logentry': {'message': record.msg, 'params': record.args}})
 
-    # sentry_sdk.init() would patch the process of all tests.
-    client = sentry_sdk.Client(transport=lambda event: None, before_send=keep, default_integrations=False)
+    # sentry_sdk.init() would patch the process of all tests. attach_stacktrace is as in the manual's recipe.
+    client = sentry_sdk.Client(transport=lambda event: None, before_send=keep, default_integrations=False, attach_stacktrace=False)
     logging.getLogger('celadon').addHandler(handler := Handler(logging.WARNING))
     yield events
     logging.getLogger('celadon').removeHandler(handler)
