@@ -318,8 +318,8 @@ static int publish_moved(cel_ctx *ctx, const job *j, const cel_message *message)
 
         if (!bridge_is_retry_queue(j->key) && bridge_worker_restore_priority(&moved, &headers) < 0)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
-        if (bridge_is_retry_queue(
-                    j->queue)) { /* another program may have published there through an exchange */
+        /* Another program may have published to the retry queue through an exchange. */
+        if (bridge_is_retry_queue(j->queue)) {
                 if (!headers && cel_headers_copy(message->headers, &headers) < 0)
                         return cel_fail(ctx, CEL_ENOMEM, "out of memory");
                 bridge_keep_origin(headers, j->queue, message);
