@@ -9,7 +9,7 @@
 # docs/operations/containers.md shows how to deliver to an API on your own machine.
 services:
   rabbitmq:
-    image: rabbitmq:4
+    image: rabbitmq:4.3 # RabbitMQ cannot downgrade its data: if you already run 4.4, keep that version
     hostname: rabbitmq
     environment:
       RABBITMQ_DEFAULT_USER: celadon
