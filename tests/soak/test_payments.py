@@ -7,24 +7,25 @@ procedures, unless CELADON_PROCEDURES=1 is set."""
 import contextlib
 import json
 import os
+import random
 import re
 import time
 
 import amqp
 import pytest
 from customers import WEBHOOK_ACCOUNTS, Publisher
-from deployment import CONFIG, FOLDER, UNIT, assert_no_risk, deploy, install_program, procedure, replaced, steps
+from deployment import CONFIG, FOLDER, UNIT, assert_no_risk, deploy, install_program, procedure, replaced, section, steps
 from shop import (COMPARE_PREFETCH, CONSUMERS, DOCTOR, EXPLAIN, FULL, KEEP_PREVIOUS, LIGHT_TRAFFIC_PER_S, LIST_TARGETS, PRINT_DEFINITIONS, RELOAD,
                   STALL_S_MAX, STALLED, SURGE_PER_S, open_shop)
 
 from parts import PATIENCE_S, Certificates, poll, process, program, released_program, value
-from parts.payments import BIG, COUNTS_AGE_S, DIVERT, DIVERT_QUEUE, FROZEN, SMALL_ACCOUNTS, big_route, recipe
+from parts.payments import BIG, COUNTS_AGE_S, DIVERT, DIVERT_QUEUE, FROZEN, PERCENT, SMALL_ACCOUNTS, big_route, recipe
 
 BEHIND_POISON, BAD_ROUNDS, DIVERTED = (4000, 20, int(os.environ.get('CELADON_DIVERTED', '5000'))) if FULL else (100, 2, 300)
 ROLLING_RESTARTS, RESTART_EVERY_S = (10, 300) if FULL else (1, 6)
 HANGING_S_MAX, KILLED_S_MAX, WEBHOOK_S_MAX, SILENT_S_MAX, SILENT_AS_SHIPPED_S_MAX = 10, 15, 15, 60, 200
 ALERT_S_MAX, OUTAGE_PAGE_S_MAX, BLOCKED_PAGE_S_MAX = 180, 360, 900
-PAYMENT_BYTES_MAX = 512 * 1024
+PAYMENT_BYTES_MAX, REPLAY_MEMORY_BYTES = 512 * 1024, 64 * 1024 * 1024
 GUIDE, API = 'guides/payments.md', replaced('https://api.example.com')
 SILENCES = {'frozen_host': lambda host: host.frozen(), 'dropped_packets': lambda host: host.dropping_packets(),
             'frozen_process': lambda host: host.frozen(rf'system.slice/system-celadon\x2dbridge.slice/{UNIT}.service')}
@@ -349,6 +350,10 @@ def wait_for_empty_queue(deployment):
         poll(lambda: 'payments\t0' in deployment.run(COUNT_MESSAGES).splitlines(), 'an empty queue')
 
 
+def logged_dead_letters(shop):
+    return {found[1] for host in shop.deployment.bridges for line in shop.log(host) if (found := re.search(r'DEAD-LETTER .* key=(\S+)', line))}
+
+
 @not_in_ci
 def test_a_reload_fails_only_for_an_invalid_file(deployment):
     def reload(old, new):
@@ -404,13 +409,59 @@ def test_a_wrong_order_key_is_noticed_and_its_dead_letters_are_recovered_in_orde
             shop.surge('second', 200)
             poll(lambda: count_dead_letters() > 0, 'the count of the dead letters')
         wait_for_empty_queue(deployment)
-        shop.replayed = {found[1] for host in deployment.bridges for line in shop.log(host) if (found := re.search(r'DEAD-LETTER .* key=(\S+)', line))}
+        shop.replayed = logged_dead_letters(shop)
         assert len(shop.replayed) >= 400
         payments.refused.clear()
         shop.reload(ROLL_BACK)
         deployment.run(REPLAY)
         with shop.traffic():
             shop.surge('second', 20)
+
+
+def replay_sorted_export(host):
+    block = section('Edit dead letters and replay them', 'guides/dead-letters.md').split('```')[1]
+    export, replay, purge = block.replace('bridge.yaml', CONFIG).replace('--status 422', '--route payments --reason unprocessable').strip().splitlines()
+    host.run(export)
+    lines = host.run('cat rejected.jsonl').splitlines(keepends=True)
+    host.write('rejected.jsonl', ''.join(sorted(lines, key=lambda line: json.loads(json.loads(line)['body'])['number'])))
+    return host.run(f'{replay} --rate 200/s; {purge} --yes; rm rejected.jsonl')
+
+
+@full_size_only
+@pytest.mark.parametrize('is_reordered', [False, True], ids=['queue', 'sorted_export'])
+def test_dead_letters_beyond_the_memory_of_a_replay_are_recovered_in_order(deployment, is_reordered):
+    """The large payments come first, so that the replay's memory is full while dead letters beyond its prefetch count of 10,000 are still ready.
+    A skipped payment is the first dead letter, and must stay."""
+    rng = random.Random(0)
+    accounts = [account for account in rng.choices(list(PERCENT), PERCENT.values(), k=13_000) if account != BIG]
+    sizes = rng.choices([100, 5000, 100_000, PAYMENT_BYTES_MAX], k=1000) + rng.choices([100, 5000], k=len(accounts) - 1000)
+    print(f'{len(sizes)} payments with {sum(sizes) >> 20} MiB')
+    assert sum(sizes) > 2 * REPLAY_MEMORY_BYTES
+    _, skip, purge = steps('Skipping a payment', GUIDE)
+    with open_shop(deployment) as shop:
+        payments, host = shop.payments, deployment.bridges[0]
+        with shop.traffic(LIGHT_TRAFFIC_PER_S):
+            poison = payments.send_poison('third')
+            payments.skipped.add(poison)
+            deployment.run(skip, on=shop.blocking()[0], ID=poison)
+            deployment.run(KEEP_PREVIOUS)
+            shop.roll_out(order_key='{json:/acount}')
+            payments.send(accounts, SURGE_PER_S, lambda body: body.ljust(sizes.pop(0)))
+        if is_reordered:  # an operator who replays too early
+            host.run(f'{REPLAY[1].strip()} --limit 10')
+        wait_for_empty_queue(deployment)
+        shop.replayed = logged_dead_letters(shop) - {poison}
+        assert len(shop.replayed) >= len(accounts)
+        host.run(f'celadon bridge dead-letters summary {CONFIG}')
+        payments.refused.clear()
+        payments.delays[FROZEN] = 0.03  # new payments arrive behind this account's backlog
+        deployment.run(COMPARE_ROLLBACK)
+        shop.reload(ROLL_BACK)
+        print(replay_sorted_export(host) if is_reordered else deployment.run(REPLAY))
+        with shop.traffic(LIGHT_TRAFFIC_PER_S):
+            payments.wait_until_booked(seconds=STALL_S_MAX)
+        assert f'key={poison}:' in deployment.run(purge, ID=poison)
+    assert payments.duplicates == 0
 
 
 @not_in_ci
