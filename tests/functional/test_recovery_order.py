@@ -74,6 +74,21 @@ def test_without_a_temporary_file_a_replay_stops_in_order_and_a_rerun_continues(
 
 
 @pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason='only root can make mounts')
+def test_a_temporary_file_in_memory_needs_tmpdir(bus, tmp_path):
+    with_tmpfs = tmp_path / 'celadon'
+    with_tmpfs.write_text(f'#!/usr/bin/env -S unshare --mount sh\nmount -t tmpfs tmpfs /var/tmp && exec "{small_program()}" "$@"\n')
+    with_tmpfs.chmod(0o755)
+    with RecoveryQueue(bus, 'orders', 'requeued', mean_bytes=BYTES_MAX) as queue:
+        queue.publish(20)
+        totals, errors = finish(start(bus.url(), 'replay', '--rate', 5, executable=with_tmpfs, TMPDIR=''), status=1)
+        assert totals['end'] == 'no_space' and 'tmpfs' in errors
+        poll(lambda: queue.count(queue.name) == len(queue.ids) - totals['replayed'], 'the requeue')
+        finish(start(bus.url(), 'replay', '--rate', 5, executable=with_tmpfs, TMPDIR='/var/tmp'))
+        assert_replayed_in_order(queue, len(queue.ids))
+
+
+@pytest.mark.long
 def test_a_replay_of_several_passes_keeps_the_order(bus):
     with RecoveryQueue(bus, 'orders', 'requeued') as queue:
         queue.publish(6 * PREFETCH_MAX)
