@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Commands that only read the queue of a worker or a route bring no event nearer to a dead letter, or else they say so."""
 
+import contextlib
 import json
+import signal
 
 import pytest
 
-from parts import bridge_config, poll, route, run_program
+from parts import PATIENCE_S, bridge_config, poll, process, program, route, run_program
+from parts.proxy import AmqpProxy, cut_before, hold
 from parts.recovery_queue import TYPES, RecoveryQueue
 from parts.worker_site import DEAD, QUEUE, RETRY, WorkerSite, publish_with_pika
 
@@ -58,6 +61,18 @@ def test_a_route_treats_a_republished_event_like_its_original(bus, api, start_br
 
 
 @pytest.mark.long
+def test_after_failed_moves_a_route_sees_the_original_routing_key(bus, api, start_bridge):
+    declare(bus, QUEUE, 'requeued')
+    bus.bind_queue('full', 'shop', [], durable=True, arguments={'x-max-length': 0, 'x-overflow': 'reject-publish'})
+    bus.publish(b'{}', exchange='shop', key='order.paid')
+    for _ in range(2):
+        poll(lambda: bus.queue(QUEUE).ready == 1, 'the message')
+        assert run_program('bus', 'move', '--url', bus.url(), QUEUE, 'full').returncode == 1
+    start_bridge(bridge_config(bus.url(), route(api.url + '/{routing_key}', 'orders', match=None, **{'from': {'queue': QUEUE}})))
+    assert api.requests.wait_for(1)[0].path.endswith('/order.paid')
+
+
+@pytest.mark.long
 def test_after_a_reset_beside_a_worker_a_dead_letter_exchange_gets_the_original_key(bus):
     """The key "audit" cannot stay, because the default exchange would also route its copy to the queue with that name."""
     bus.bind_queue(QUEUE, 'shop', ['#'], durable=True, arguments=TYPES['requeued'])
@@ -68,7 +83,8 @@ def test_after_a_reset_beside_a_worker_a_dead_letter_exchange_gets_the_original_
         bus.publish(b'{}', exchange='shop', key=key)
     with bus.channel() as worker, bus.channel() as channel:
         worker.basic_qos(0, 1, False)
-        worker.basic_consume(QUEUE, callback=lambda message: None)
+        for queue in QUEUE, RETRY:
+            worker.basic_consume(queue, callback=lambda message: None)
         errors = [look(bus, QUEUE)[1] for _ in range(9)]
         assert RESET in errors[-1] and CHANGED in errors[-1]
         for key in 'order.paid', QUEUE, 'order.paid':
@@ -76,6 +92,56 @@ def test_after_a_reset_beside_a_worker_a_dead_letter_exchange_gets_the_original_
             assert message.delivery_info['routing_key'] == key and 'BCC' not in message.headers
             channel.basic_reject(message.delivery_tag, requeue=False)
         assert len(bus.take('expired', 2)) == 2 and bus.empty('audit') == []
+
+
+@contextlib.contextmanager
+def events_due_for_a_reset(bus, bodies, consumed=(QUEUE, RETRY), **headers):
+    """The events wait behind a busy worker, and the next look resets their counts. Afterwards, the worker's own event b'held' is requeued."""
+    declare(bus, QUEUE, 'requeued')
+    bus.bind_queue(RETRY, 'shop', [], durable=True)
+    bus.publish(b'held', *bodies, exchange='shop', key='order.paid', **headers)
+    with bus.channel() as worker:
+        worker.basic_qos(0, 1, False)
+        for queue in consumed:
+            worker.basic_consume(queue, callback=lambda message: None)
+        assert not any(RESET in look(bus, QUEUE)[1] for _ in range(8))
+        yield
+
+
+@pytest.mark.long
+def test_a_consumer_that_ignores_the_retry_queue_does_not_count_as_a_worker(bus):
+    with events_due_for_a_reset(bus, [b'{}'], consumed=[QUEUE]):
+        assert COUNTED in look(bus, QUEUE)[1]
+        assert 'x-celadon-republished-by' not in bus.take(QUEUE, 1)[0].headers
+
+
+@pytest.mark.long
+def test_a_reset_beside_a_worker_warns_if_a_full_header_table_changes_the_key(bus):
+    with events_due_for_a_reset(bus, [b'{}'], filler='x' * (64 * 1024 - 20)):
+        assert CHANGED in look(bus, QUEUE)[1]
+        assert bus.take(QUEUE, 1)[0].routing_key == QUEUE
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('fault', [signal.SIGINT, signal.SIGKILL, 'lost connection'])
+def test_an_interrupted_reset_beside_a_worker_loses_no_event_and_changes_no_key(bus, rng, fault):
+    def has_every_event():
+        found.extend(bus.empty(QUEUE))
+        return {message.body for message in found} == {b'held', b'arrival', *bodies}
+
+    bodies, found = [b'<%d>' % number for number in range(40)], []
+    with events_due_for_a_reset(bus, bodies), AmqpProxy(bus.broker.port) as proxy:
+        copy = proxy.at('client', 'basic.publish body', cut_before if fault == 'lost connection' else hold, containing=rng.choice(bodies))
+        command = process.spawn([program(), 'bridge', 'dead-letters', 'summary', '--queue', QUEUE, '--url', bus.url(port=proxy.port)])
+        copy.happened.wait_for(1)
+        bus.publish(b'arrival', exchange='shop', key='order.paid')
+        if fault != 'lost connection':
+            command.send_signal(fault)
+        copy.release()
+        command.wait(PATIENCE_S)
+    poll(has_every_event, 'every event')
+    assert {message.routing_key for message in found} == {'order.paid'}
+    assert len(found) - len(bodies) - 2 <= (0 if fault == signal.SIGINT else len(bodies))
 
 
 def test_a_queue_with_a_single_active_consumer_is_not_read(bus):

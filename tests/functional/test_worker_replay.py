@@ -306,6 +306,22 @@ def test_another_programs_message_in_the_retry_queue_keeps_its_origin(bus, words
     assert bus.take(QUEUE, 1)[0].headers.items() >= ORIGIN.items()
 
 
+@pytest.mark.parametrize('is_republished', [False, True])
+@pytest.mark.parametrize('words', [['bridge', *REPLAY, '--limit', '1', '--queue', RETRY], ['bus', 'move', RETRY, QUEUE]], ids=['replay', 'move'])
+def test_a_message_in_an_old_delay_queue_keeps_its_origin_instead_of_the_dead_letter_key(bus, words, is_republished):
+    declare(bus, RETRY, 20)
+    bus.bind_queue('old', 'shop', ['#'], durable=True,
+                   arguments={'x-message-ttl': 0, 'x-dead-letter-exchange': 'amq.direct', 'x-dead-letter-routing-key': 'retry'})
+    with bus.channel() as channel:
+        channel.queue_bind(RETRY, 'amq.direct', 'retry')
+        bus.publish(b'{}', exchange='shop', key='order.paid')
+        poll(lambda: channel.queue_declare(RETRY, passive=True).message_count, 'the expired message')
+    if is_republished:
+        run(bus, RETRY, *LIST)
+    assert run_program(*words, '--url', bus.url()).returncode == 0
+    assert bus.take(QUEUE, 1)[0].headers.items() >= ORIGIN.items()
+
+
 def test_bus_move_restores_the_priority_of_a_retry_unless_the_destination_is_a_retry_queue(bus):
     declare(bus, RETRY, None)
     for destination, expected in (QUEUE, (7, None)), ('renamed.retry', (None, 7)):
