@@ -10,7 +10,10 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: celadon}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9181"}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "9181"
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: replay
     spec:
       terminationGracePeriodSeconds: 45 # longer than `drain` in bridge.yaml
       automountServiceAccountToken: false
