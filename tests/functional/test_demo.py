@@ -23,6 +23,7 @@ def test_the_demo_delivers_survives_an_outage_and_replays_and_leaves_nothing(tra
     assert re.findall(r'API: POST /orders {"order": (\d)} -> (\d+)', done.stdout) == [('1', '200'), ('2', '200'), ('3', '422'), ('3', '200')]
     assert re.search(r'dead-letters list bridge.yaml\n(.*\n)?.*422.*unknown currency', done.stdout)
     assert re.search(r'\$ celadon call .*\n  "active"', done.stdout)
+    assert re.search(r"worker: WORKER-RETRY .*the database is down.*\n +worker: booked {'order': 4} in attempt 2", done.stdout)
     if bus:
         assert 'correct-horse' not in done.stdout
         poll(lambda: all(name.startswith('celadon.reply.') for name in bus.queues()), 'the end of its queues')
