@@ -4,11 +4,13 @@ real processes, signals and a real broker; tests/simulator has all other faults,
 
 import json
 import os
+import re
 from collections import Counter, namedtuple
 
 import pytest
 
 from parts import CCaller, FaultServer, Ledger, Load, TookTooLong, WallClock, bridge_config, faults, route
+from parts.cluster import Cluster
 from parts.ledger import DELIVERED, Casts, Notifications
 from parts.load import KINDS
 from parts.proxy import AmqpProxy, cut_before
@@ -242,6 +244,36 @@ def test_a_broker_that_restarts_under_load_loses_nothing(restartable_broker, api
             load.stop()
             settle(bus, bridge, api, books)  # what was parked when its acknowledgement was lost is there twice, and comes late
     note(books.balance(api.requests.items()))
+
+
+@pytest.mark.long
+def test_the_loss_of_a_clusters_node_under_load_loses_nothing(api, start_bridge, rng, note):
+    """First the queue loses its leader, and then the bridge loses the node from which it consumes. The second node does not return."""
+    def find_consumers_node():
+        ports = re.findall(r':consume: connected to .* port (\d+)', '\n'.join(line.text for line in bridge.log.items()))
+        return cluster.on_port(int(ports[-1]))
+
+    def continue_without(node):
+        node.kill()
+        api.answered.wait_for(len(api.answered) + 200)
+
+    with Cluster(frugal=True) as cluster:
+        bus = cluster.vhost()
+        bus.bind_queue('celadon', durable=True, arguments={'x-queue-type': 'quorum'})
+        books = Ledger(bus, parks=PARKS)
+        bridge = start_bridge(busy_config(bus, api.url, **WAYS['queue'].settings)).ready()
+        with Load(books, rng, kinds=WAYS['queue'].kinds) as load:
+            api.respond = load.respond
+            api.answered.wait_for(200)
+            for node in cluster.nodes:
+                node.sync()
+            with books.incident('two lost nodes', 2 * 6 * CONCURRENCY):
+                continue_without(bus.leader('celadon'))
+                cluster.mend()
+                continue_without(find_consumers_node())
+                load.stop()
+                settle(bus, bridge, api, books)
+        note(books.balance(api.requests.items()))
 
 
 def test_a_bridge_without_descriptors_loses_nothing_and_blames_no_event(bus, api, start_bridge, books, rng, note):

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from parts import Admin, Client, documented_config, poll, process, run_program
+from parts import PATIENCE_S, Admin, Client, documented_config, poll, process, releases, run_program
 from parts.faults import FaultServer, Over
 
 PAGE = 'docs/guides/payments.md'
@@ -237,23 +237,38 @@ def short_consumer_timeout(broker):
             broker.evaluate(f'application:set_env(rabbit, {name}, {value})')
 
 
+def wait_for_timeout_of_another_consumer(bus, queue):
+    """RabbitMQ 4.3 cancels a consumer that holds a message for too long."""
+    bus.bind_queue(queue, 'witnesses', [], durable=True, arguments={'x-queue-type': 'quorum'})
+    bus.publish(b'{}', exchange='', key=queue)
+    with bus.channel() as channel:
+        cancelled = []
+        channel.basic_consume(queue, callback=lambda message: None, on_cancel=cancelled.append)
+        while not cancelled:
+            channel.connection.drain_events(timeout=PATIENCE_S)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize('status', [400, 503])
 def test_an_outage_outlasts_many_consumer_timeouts(restartable_broker, bus, start_bridge, status):
-    """More redeliveries than the default delivery limit of 20. On RabbitMQ 4.3, the route has no consumer timeout."""
+    """More redeliveries than the default delivery limit of 20. On RabbitMQ 4.3, the route's long timeout replaces the broker's timeout."""
     down, numbers = [True], []
 
-    def has_redelivered(times):
+    def count_timeouts():
         requests = server.requests.items()
         if len(requests) >= 10 * len(numbers):
             numbers.append(len(numbers))
             pay(bus, 'one', numbers[-1])
-        return len(bridge.lines('TRANSPORT-CHANNEL-CLOSED') + bridge.lines('TRANSPORT-CONSUMER-CANCELLED')) >= times
+        return len(bridge.lines('TRANSPORT-CHANNEL-CLOSED') + bridge.lines('TRANSPORT-CONSUMER-CANCELLED'))
 
     with FaultServer(answering(lambda number: status if down else 200)) as server, short_consumer_timeout(restartable_broker):
         bridge = start_bridge(recipe(bus, server), services=False).ready()
-        for timeouts in range(1, 23):
-            poll(lambda times=timeouts: has_redelivered(times), 'a redelivery')
+        for step in range(1, 23):
+            if restartable_broker.version == releases.NEWEST:
+                assert count_timeouts() == 0
+                wait_for_timeout_of_another_consumer(bus, f'witness-{step}')
+            else:
+                poll(lambda times=step: count_timeouts() >= times, 'a redelivery')
         down.clear()
         server.answered.first(lambda request: number_of(request) == numbers[-1] and request.status == 200)
         assert bridge.drain() == 0

@@ -91,7 +91,7 @@ class Load:
 
     def _run(self):
         while self._left > 0 and not self._stopping.is_set():
-            with contextlib.suppress(OSError, amqp.exceptions.AMQPError), self._ledger.sender() as send:
+            with contextlib.suppress(OSError, amqp.exceptions.AMQPError, amqp.exceptions.MessageNacked), self._ledger.sender() as send:
                 self._publish(send)
             if self._left > 0:
                 self._stopping.wait(0.05)  # the broker is away
