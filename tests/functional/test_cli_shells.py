@@ -17,7 +17,7 @@ SHELLS = {
 }
 
 
-@pytest.mark.parametrize('shell', SHELLS)
+@pytest.mark.parametrize('shell', [shell if shell == 'bash' else pytest.param(shell, marks=pytest.mark.long) for shell in SHELLS])
 def test_a_shell_completes_verbs_flags_values_and_routes(shell, tmp_path):
     (tmp_path / 'bridge.yaml').write_text(bridge_config('rabbit://', route('http://127.0.0.1:1/', name='instances')))
     argv, setup = SHELLS[shell]

@@ -33,6 +33,8 @@ def configure(tmp_path):
 @pytest.mark.parametrize('scheme', ['rabbit', 'celadon+rabbit'])
 def test_services_with_the_same_file_meet(bus, broker, configure, scheme):
     """Each of these options parts them if only one side heeds it: a queue that is declared in two ways is refused."""
+    if not broker.takes_transient_queues:
+        pytest.skip("with these options, oslo.messaging's own server needs transient queues")
     elsewhere = broker.vhost()
     conf = configure(f'''[DEFAULT]
 transport_url = {bus.url().replace('rabbit', scheme, 1)}
@@ -108,7 +110,7 @@ def test_a_driver_of_notifications_is_heeded_or_named(configure, caplog, drivers
 
 @pytest.mark.parametrize('kind', ['metrics', 'tracing'])
 def test_enabled_metrics_and_tracing_are_named_as_ignored(configure, caplog, kind):
-    pytest.importorskip(f'oslo_messaging._{kind}')
+    pytest.importorskip(f'oslo_messaging._{kind}', reason=f'this oslo.messaging has no {kind}')
     aio.connect('memory://', conf=configure(f'[oslo_messaging_{kind}]\n{kind}_enabled = false\n'))
     assert caplog.messages == []
     aio.connect('memory://', conf=configure(f'[oslo_messaging_{kind}]\n{kind}_enabled = true\n'))

@@ -31,6 +31,12 @@ def test_the_demo_adds_only_python_and_curl_to_the_build():
     assert sorted(subprocess.check_output([ROOT / 'tools/setup', '--list', 'demo'], text=True).split()) == ['curl', 'python3']
 
 
+def test_make_test_installs_at_most_55_packages():
+    groups = re.search(r'^test:.*\n\t@tools/setup (.*)', (ROOT / 'Makefile').read_text(), re.MULTILINE)[1].split()
+    packages = subprocess.check_output([ROOT / 'tools/setup', '--list', *groups], text=True).split()
+    assert len(packages) <= 55 and {'rabbitmq-server', 'python3-oslo.messaging'} <= set(packages)
+
+
 def test_without_apt_a_complete_system_passes_silently(tmp_path):
     done = run_setup(tmp_path, BUILD_PROGRAMS, {})
     assert (done.returncode, done.stdout, done.stderr) == (0, '', '')

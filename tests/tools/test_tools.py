@@ -1,6 +1,7 @@
 """Each tool says yes to a sound tree and no to a broken one, and names what is broken."""
 import json
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -203,25 +204,37 @@ def test_run_tests_fails_when_the_build_does(toy):
     assert last_line(toy.complaint('run-tests', 'plain')) == '0 passed, 1 failed'
 
 
-@pytest.mark.parametrize('parts, build', [(['functional'], 'build'), pytest.param(['functional', 'long'], 'build-asan', marks=pytest.mark.long)])
-def test_run_tests_runs_each_functional_test_with_its_build(toy, parts, build):
+@pytest.mark.parametrize('parts, passed', [(['functional'], {'plain': '2'}), (['functional', 'long'], {'plain': '2', 'long': '1', 'sanitized': '2'})])
+def test_run_tests_runs_each_functional_test_with_its_build(toy, parts, passed):
     shutil.copytree(ROOT / 'tests/support/parts', toy.root / 'tests/support/parts')
     toy.write('tests/tools/test_none.py', '')
     toy.write('tests/functional/test_toy.py', '''
 import os, pytest
 def test_good(): assert os.environ['CELADON_BUILD'].endswith('/build')
 @pytest.mark.sanitized
-def test_marked(): assert os.environ['CELADON_BUILD'].endswith('/BUILD')
+def test_marked(): pass
+@pytest.mark.long
+@pytest.mark.sanitized
+def test_marked_and_long(): assert os.environ['CELADON_BUILD'].endswith('/build-asan')
+@pytest.mark.long
+def test_long(): assert os.environ['CELADON_BUILD'].endswith('/build')
 @pytest.mark.skip
 def test_not(): pass
-'''.replace('/BUILD', f'/{build}'))
+''')
     result = toy.run('run-tests', *parts)
     assert result.returncode == 0 and last_line(result.stdout).endswith(', 0 failed')
-    assert ('== functional, plain: 2 passed' in result.stdout) == ('== functional, sanitized' not in result.stdout)
+    assert dict(re.findall(r'== functional, (\w+): (\d+) passed', result.stdout)) == passed
     toy.write('tests/functional/test_toy.py', 'import nowhere\n')
     output = toy.complaint('run-tests', 'functional')
     assert last_line(output).startswith('0 passed, ')
     assert "No module named 'nowhere'" in output.rpartition('\n== ')[2]
+
+
+@pytest.mark.parametrize('place', ['', 'def test_toy(): '])
+def test_run_tests_fails_a_test_that_is_skipped_for_a_missing_module(toy, place):
+    toy.write('tests/functional/test_good.py', 'def test_good(): pass\n')
+    toy.write('tests/functional/test_toy.py', f'import pytest\n{place}pytest.importorskip("nowhere")\n')
+    assert "No module named 'nowhere'" in toy.complaint('run-tests', 'functional').rpartition('\n== ')[2]
 
 
 def test_run_tests_says_at_the_end_why_a_test_failed_and_what_the_bridge_logged(toy):
