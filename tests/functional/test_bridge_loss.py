@@ -9,7 +9,7 @@ from collections import Counter, namedtuple
 
 import pytest
 
-from parts import CCaller, FaultServer, Ledger, Load, TookTooLong, WallClock, bridge_config, faults, route
+from parts import CCaller, FaultServer, Ledger, Load, TookTooLong, WallClock, bridge_config, faults, releases, route
 from parts.cluster import Cluster
 from parts.ledger import DELIVERED, Casts, Notifications
 from parts.load import KINDS
@@ -246,9 +246,11 @@ def test_a_broker_that_restarts_under_load_loses_nothing(restartable_broker, api
     note(books.balance(api.requests.items()))
 
 
-@pytest.mark.long
+@pytest.mark.newest
 def test_the_loss_of_a_clusters_node_under_load_loses_nothing(api, start_bridge, rng, note):
-    """First the queue loses its leader, and then the bridge loses the node from which it consumes. The second node does not return."""
+    """First the queue loses its leader, and then the bridge loses the node from which it consumes. The second node does not return.
+
+    RabbitMQ 3.10 can keep delayed events for minutes afterwards, where the ledger cannot read those events."""
     def find_consumers_node():
         ports = re.findall(r':consume: connected to .* port (\d+)', '\n'.join(line.text for line in bridge.log.items()))
         return cluster.on_port(int(ports[-1]))
@@ -257,7 +259,7 @@ def test_the_loss_of_a_clusters_node_under_load_loses_nothing(api, start_bridge,
         node.kill()
         api.answered.wait_for(len(api.answered) + 200)
 
-    with Cluster(frugal=True) as cluster:
+    with Cluster(version=releases.NEWEST, frugal=True) as cluster:
         bus = cluster.vhost()
         bus.bind_queue('celadon', durable=True, arguments={'x-queue-type': 'quorum'})
         books = Ledger(bus, parks=PARKS)
