@@ -51,7 +51,7 @@ static int send_bytes(cel_ctx *ctx, const bridge_jq *jq, const void *bytes, size
         if (ctx)
                 return cel_stream_write_all(ctx, jq->in, bytes, n);
         for (ssize_t sent; n > 0; bytes = (const char *)bytes + sent, n -= (size_t)sent)
-                if ((sent = send(jq->socket, bytes, n, MSG_NOSIGNAL)) <= 0)
+                if ((sent = TEMP_FAILURE_RETRY(send(jq->socket, bytes, n, MSG_NOSIGNAL))) <= 0)
                         return CEL_EPROTO;
         return 0;
 }
@@ -65,7 +65,7 @@ static int receive_bytes(cel_ctx *ctx, const bridge_jq *jq, void *bytes, size_t 
                 return r == 0 ? CEL_EPROTO : r;
         }
         for (ssize_t got; n > 0; bytes = (char *)bytes + got, n -= (size_t)got)
-                if ((got = recv(jq->socket, bytes, n, 0)) <= 0)
+                if ((got = TEMP_FAILURE_RETRY(recv(jq->socket, bytes, n, 0))) <= 0)
                         return got < 0 && errno == EAGAIN ? CEL_ETIMEDOUT : CEL_EPROTO;
         return 0;
 }

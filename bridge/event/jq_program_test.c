@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 /* Where the build has put it: above the tests. Returns false if there is none. */
@@ -272,4 +273,32 @@ TEST(a_program_is_checked_without_running_it)
         setenv("CELADON_JQ", "/nonexistent/celadon-jq", 1);
         CHECK_INT(bridge_jq_check(".", why), CEL_ENOSUPPORT);
         CHECK_STR(why, "requires celadon-jq, which was not found at /nonexistent/celadon-jq");
+}
+
+static void ignore_signal(int number)
+{
+        (void)number;
+}
+
+/* A socket with a timeout returns EINTR even with SA_RESTART. */
+TEST(signals_do_not_fail_a_check)
+{
+        const struct itimerspec each_ms = {.it_value.tv_nsec = CEL_NS_PER_MS,
+                                           .it_interval.tv_nsec = CEL_NS_PER_MS};
+        char why[BRIDGE_JQ_WHY_BYTES];
+        timer_t timer;
+
+        if (!find_worker())
+                return;
+        signal(SIGURG, ignore_signal);
+        CHECK_INT(timer_create(CLOCK_MONOTONIC,
+                               &(struct sigevent){.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGURG},
+                               &timer),
+                  0);
+        timer_settime(timer, 0, &each_ms, NULL);
+        int r = bridge_jq_check(".", why);
+
+        timer_delete(timer);
+        signal(SIGURG, SIG_DFL);
+        CHECK_INT(r, 0);
 }
