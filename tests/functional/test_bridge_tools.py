@@ -89,7 +89,8 @@ def test_tail_listens_at_all_brokers_of_a_transport(broker, bus, start_tail, tmp
     other = broker.vhost()
     for vhost in bus, other:
         vhost.bind_queue('notifications.info')  # as whoever sends there has
-    _, printed, _ = start_tail(write(tmp_path, bridge_config([bus.url(), other.url()], route('http://127.0.0.1:1/'))), '--count', '2')
+    _, printed, errors = start_tail(write(tmp_path, bridge_config([bus.url(), other.url()], route('http://127.0.0.1:1/'))), '--count', '2')
+    assert not [line for line in errors.items() if line.startswith('celadon')]
     bus.publish(notification(1))
     other.publish(notification(2))
     assert {json.loads(json.loads(line)['body'])['message_id'] for line in printed.wait_for(2)} == {'id-1', 'id-2'}
