@@ -210,7 +210,7 @@ async def test_a_synchronous_decorator_around_a_coroutine_is_reported_once(memor
     async with aio.connect(memory) as bus, serving(kind, memory, 's', Endpoint()):
         for method in ['locked', 'hidden', 'correct', 'plain', 'delegating'] * 2:
             await bus.client('jobs').call({}, method)
-    reported = [line.partition('() is a coroutine with a synchronous decorator')[0].rpartition('>.')[2] for line in caplog.messages if 'decorator' in line]
+    reported = [line.partition('() is a coroutine with a synchronous decorator')[0].rpartition('>.')[2] for line in caplog.messages if ' decorator' in line]
     assert sorted(reported) == ['Endpoint.hidden', 'Endpoint.locked', 'Tracker.helper']
 
 
