@@ -56,11 +56,28 @@ def members_of(error: BaseException) -> Sequence[BaseException]:
     return getattr(error, 'exceptions', ()) if is_group else ()
 
 
+def _contains_error(value: object) -> bool:
+    """Is `value` an exception, or a collection with an exception, such as the result of gather(return_exceptions=True)?"""
+    if isinstance(value, (dict, list, tuple, set)):
+        return any(map(_contains_error, value.values() if isinstance(value, dict) else value))
+    return isinstance(value, BaseException)
+
+
+def _describe_nested(value: Any) -> str:
+    if isinstance(value, BaseException):
+        return describe_error(value)
+    if not _contains_error(value):
+        return repr(value)
+    if isinstance(value, dict):
+        return '{' + ', '.join(f'{key!r}: {_describe_nested(item)}' for key, item in value.items()) + '}'
+    return f'[{", ".join(map(_describe_nested, value))}]'
+
+
 def _describe_argument(argument: object, error_text: str) -> Optional[str]:
     """None: the exception's text does not show this argument."""
     shown = repr(argument)
-    if isinstance(argument, BaseException):
-        return describe_error(argument) if shown in error_text or str(argument) in error_text else None
+    if _contains_error(argument):
+        return _describe_nested(argument) if shown in error_text or str(argument) in error_text else None
     return shown if shown in error_text or isinstance(argument, str) and argument in error_text else None
 
 
@@ -95,7 +112,10 @@ def describe_error(error: BaseException) -> str:
 def text_of(error: BaseException) -> str:
     """Like str(), which would show the repr() of `cause` in `Reject('invalid order', cause)`."""
     try:
-        wraps_error = len(error.args) > 1 and any(isinstance(argument, BaseException) for argument in error.args)
+        is_only_cause = len(error.args) == 1 and isinstance(error.args[0], BaseException)
+        if is_only_cause and str(error) == str(error.args[0]):
+            return text_of(error.args[0])
+        wraps_error = not is_only_cause and _contains_error(error.args)
         return _mask_urls(_describe_arguments(error) if wraps_error else str(error))
     except Exception:
         return type(error).__name__

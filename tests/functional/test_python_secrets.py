@@ -100,6 +100,11 @@ async def test_a_dead_letter_describes_each_kind_of_exception_without_its_hidden
              (ExceptionGroup('tasks', [ApiError(SECRET), KeyError(1)]), "ExceptionGroup('tasks', [ApiError('HTTP 503'), KeyError(1)])"),
              (aio.Reject(ApiError(SECRET)), 'HTTP 503'),
              (aio.Reject('invalid', ApiError(SECRET)), "'invalid', ApiError('HTTP 503')"),
+             (RuntimeError([ApiError(SECRET), None]), "RuntimeError([ApiError('HTTP 503'), None])"),
+             (aio.Reject([ApiError(SECRET)]), "[ApiError('HTTP 503')]"),
+             (aio.Reject('invalid', {'a': (1, {ApiError(SECRET)})}), "'invalid', {'a': [1, [ApiError('HTTP 503')]]}"),
+             (aio.Reject(RuntimeError([ApiError(SECRET)])), "[ApiError('HTTP 503')]"),
+             (aio.Reject({'a': (1, 2)}), "{'a': (1, 2)}"),
              (OSError(f'503 for https://shop:{SECRET}@api/a@b'), "OSError('503 for https://shop:***@api/a@b')"),
              (UnicodeDecodeError('ascii', SECRET.encode(), 0, 2, 'no'), '''UnicodeDecodeError("'ascii' codec can't decode bytes in position 0-1: no")'''),
              *((error, repr(error)) for error in (KeyError('order'), OSError(28, 'full'), ValueError('a\nb'), ValueError({'a': 1}), TimeoutError()))]
