@@ -29,6 +29,24 @@ def test_the_demo_delivers_survives_an_outage_and_replays_and_leaves_nothing(tra
         poll(lambda: all(name.startswith('celadon.reply.') for name in bus.queues()), 'the end of its queues')
 
 
+@pytest.mark.parametrize(('queue', 'exchange', 'taken'), [('demo-jobs', 'shop', 'queue demo-jobs'), ('orders', 'demo', 'exchange demo')])
+def test_the_demo_leaves_an_existing_queue_or_exchange_alone(bus, queue, exchange, taken):
+    bus.bind_queue(queue, exchange, ['order'], durable=True)
+    bus.publish('1', exchange=exchange, key='order')
+    done = subprocess.run([sys.executable, TOOLS / 'demo', bus.url()], capture_output=True, text=True, timeout=10 * PATIENCE_S, check=False)
+    assert done.returncode == 1 and f'{taken} already exists' in done.stderr
+    bus.publish('2', exchange=exchange, key='order')
+    assert len(bus.take(queue, 2)) == 2 and list(bus.queues()) == [queue]
+
+
+def test_an_interrupted_demo_deletes_its_queues(bus):
+    with subprocess.Popen([sys.executable, TOOLS / 'demo', bus.url()], stdout=subprocess.PIPE, text=True) as demo:
+        assert any(line.startswith('2. ') for line in demo.stdout)
+        demo.stdout.close()
+        assert demo.wait(PATIENCE_S) != 0
+    poll(lambda: not any(name.startswith('demo') for name in bus.queues()), 'the deletion of the queues')
+
+
 @pytest.mark.long
 def test_a_service_on_our_driver_loses_no_call_and_gets_over_what_leaves_another_one_deaf():
     """How many calls upstream's driver loses is chance."""
