@@ -2,6 +2,7 @@
 """Requests that a service behind the broker answers."""
 
 import contextlib
+import http.client
 import json
 import pathlib
 import re
@@ -16,7 +17,7 @@ import oslo_messaging
 import pytest
 from oslo_config import cfg
 
-from parts import Admin, Client, FaultServer, PythonServer, faults, process, program, route
+from parts import Admin, Client, FaultServer, PythonServer, faults, process, program, releases, route
 from parts.cluster import Cluster
 from parts.rabbitmq import connect
 from parts.waiting import PATIENCE_S, poll
@@ -24,6 +25,7 @@ from parts.waiting import PATIENCE_S, poll
 ROOT = pathlib.Path(__file__).parents[2]
 ASK = {'name': 'ask', 'from': {'http': '/prices'}, 'to': {'queue': 'prices', 'reply': True}}
 ANSWER = {'from': {'queue': 'prices', 'reply': True}, 'match': None, 'name': 'answer'}
+IDLE_CONSUMER_CHECK_S, DECLARATION_S_MAX = 10, 30
 
 
 class Replier:
@@ -323,12 +325,32 @@ def test_replies_come_again_after_the_broker_has_forgotten_who_consumes_them(bus
             '[gen_server2:call(amqqueue:get_pid(Q), {basic_cancel, element(1, C), element(2, C), undefined, <<"test">>}) || '
             f'Q <- rabbit_amqqueue:list(<<"{bus.name}">>), binary:match(element(4, amqqueue:get_name(Q)), <<"celadon.reply">>) =/= nomatch, '
             'C <- rabbit_amqqueue:consumers(Q)]')
-        assert client.code('/prices') == (504, 'timeout')
+        if bus.broker.version == releases.NEWEST:  # this version notifies the consumer
+            bridge.wait_log('TRANSPORT-CONSUMER-CANCELLED')
+        else:
+            assert client.code('/prices') == (504, 'timeout')
         poll(lambda: client.send('/prices')[0] == 200, 'an answer')
     assert bridge.drain() == 0
 
 
 @pytest.mark.long
+def test_a_waiting_call_keeps_its_reply_queue_through_a_long_outage(restartable_broker, ask):
+    bus = restartable_broker.vhost()
+    bus.bind_queue('prices', durable=True)
+    bridge, client = ask(bus.url(), {**ASK, 'to': {**ASK['to'], 'timeout': '5m'}})
+    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', client.port, timeout=2 * PATIENCE_S)) as connection:
+        connection.request('POST', '/prices', b'{}')
+        request, = bus.take('prices', 1)
+        restartable_broker.stop()
+        time.sleep(IDLE_CONSUMER_CHECK_S + 1)
+        restartable_broker.start()
+        bus.publish(b'1', exchange='', key=request.properties['reply_to'], properties={'correlation_id': request.properties['correlation_id']})
+        assert connection.getresponse().read() == b'1'
+    assert bridge.drain() == 0
+
+
+@pytest.mark.long
+@pytest.mark.brokers
 def test_replies_come_when_the_node_that_had_their_queue_is_down(ask):
     quorum = {'x-queue-type': 'quorum'}
     with Cluster() as cluster:
@@ -339,7 +361,7 @@ def test_replies_come_when_the_node_that_had_their_queue_is_down(ask):
         up = bridge.log.first(lambda line: ':consume: connected' in line.text, what='the node')
         cluster.on_port(int(up.text.split()[-1])).kill()
         with Replier(bus, lambda message: (b'2', {}), **quorum):
-            poll(lambda: client.send('/prices')[:2] == (200, b'2'), 'an answer')
+            poll(lambda: client.send('/prices')[:2] == (200, b'2'), 'an answer', DECLARATION_S_MAX + 2 * PATIENCE_S)
         assert bridge.drain() == 0
 
 
