@@ -94,6 +94,8 @@ def heard(broker):
 
 @pytest.fixture(scope='module')
 def bus(broker):
+    if not broker.takes_transient_queues:
+        pytest.skip("this oslo.messaging's own driver needs transient queues for RPC")
     vhost = broker.vhost()
     yield vhost
     vhost.delete()

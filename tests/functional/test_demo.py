@@ -48,8 +48,9 @@ def test_an_interrupted_demo_deletes_its_queues(bus):
 
 
 @pytest.mark.long
-def test_a_service_on_our_driver_loses_no_call_and_gets_over_what_leaves_another_one_deaf():
+def test_a_service_on_our_driver_loses_no_call_and_gets_over_what_leaves_another_one_deaf(monkeypatch):
     """How many calls upstream's driver loses is chance."""
+    monkeypatch.delenv('CELADON_BROKER', raising=False)  # upstream's driver needs transient queues
     done = subprocess.run([TOOLS / 'fresh', 'build,deaf', TOOLS / 'demo-deaf'], capture_output=True, text=True,
                           timeout=20 * PATIENCE_S, check=False)
     assert (done.returncode, done.stderr) == (0, ''), done.stdout
