@@ -361,7 +361,7 @@ def test_replies_come_when_the_node_that_had_their_queue_is_down(ask):
         up = bridge.log.first(lambda line: ':consume: connected' in line.text, what='the node')
         cluster.on_port(int(up.text.split()[-1])).kill()
         with Replier(bus, lambda message: (b'2', {}), **quorum):
-            poll(lambda: client.send('/prices')[:2] == (200, b'2'), 'an answer', DECLARATION_S_MAX + 2 * PATIENCE_S)
+            poll(lambda: client.send('/prices')[:2] == (200, b'2'), 'a reply', DECLARATION_S_MAX + 2 * PATIENCE_S)
         assert bridge.drain() == 0
 
 
