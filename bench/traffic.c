@@ -155,9 +155,9 @@ static void print_ledger(traffic *t)
         for (long i = 0; i < t->total; i++)
                 late += t->delays_s[i] > LATE_S;
         qsort(delays_s, (size_t)n, sizeof(double), compare_delays);
-        printf("%ld %f %f %ld %ld %ld %ld %f %f %f\n", (long)t->total, delays_s[n / 2],
-               delays_s[n * 99 / 100], late, t->failed, t->duplicates, t->overtaken, t->most_s,
-               t->nearly_all_s, t->all_s);
+        printf("%ld %f %f %f %ld %ld %ld %ld %f %f %f\n", (long)t->total, delays_s[n / 2],
+               delays_s[n * 99 / 100], delays_s[n * 999 / 1000], late, t->failed, t->duplicates, t->overtaken,
+               t->most_s, t->nearly_all_s, t->all_s);
 }
 
 static bool read_arguments(traffic *t, char **argv)

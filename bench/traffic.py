@@ -31,6 +31,7 @@ class Ledger(NamedTuple):
     events: float
     p50_s: float
     p99_s: float
+    p999_s: float
     late: float  # events with a delay of more than 5 s
     failed: float  # requests
     duplicates: float

@@ -304,8 +304,11 @@ static void judge_finish(const trial *t)
 static bool is_excused(const trial *t, const event *e)
 {
         const scenario *s = t->scenario;
+        bool had_one_pause = e->dead_attempts == 1 && t->parts == (OUTAGE | ORDER) &&
+                             s->outage.retry_after_s * SECOND >= s->outage.ms && !s->settings.breaker_off;
 
-        if (status_is_rejection(e->last_status) || (e->order_blocked && s->settings.order_block_ms))
+        if (status_is_rejection(e->last_status) ||
+            (e->order_blocked && s->settings.order_block_ms && !had_one_pause))
                 return true;
         if (s->settings.max_attempts || s->settings.breaker_off)
                 return e->dead_attempts >= attempts_allowed(&t->settings, e->last_status);

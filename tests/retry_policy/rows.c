@@ -401,7 +401,8 @@ static void add_ordered_poison(const table *t)
         /* The outage finds each key's first event in its retries, so too few new events fail to open the circuit breaker. */
         EACH (tenants, 3, 10)
                 add(t,
-                    (scenario){.streams = {{SECOND, 200, .per_s = 22.5}},
+                    (scenario){.seeds = tenants == 3 ? 100 : 0, /* few seeds meet the dangerous timing */
+                               .streams = {{SECOND, 200, .per_s = 22.5}},
                                .tenants = (unsigned)tenants,
                                .outage = {500, 5 * SECOND, 30 * MINUTE, .rollout_ms = 2 * SECOND},
                                .settings = {.concurrency = 128, .ordered = true}},
@@ -456,6 +457,11 @@ static void add_retry_after(const table *t)
                                .outage = {status, MINUTE, 10 * MINUTE, .retry_after_s = 60}};
                 add_route_kinds(t, s, "maintenance", status);
         }
+        add(t,
+            (scenario){.streams = {steady(1, 3 * MINUTE, 0)},
+                       .outage = {503, MINUTE, 10 * MINUTE, .retry_after_s = 600},
+                       .settings = {.ordered = true, .order_block_ms = 5 * MINUTE}},
+            "order-long-maintenance");
 }
 
 /* --- The grid: each fault under each load ----------------------------------------------------- */

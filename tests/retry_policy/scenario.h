@@ -100,6 +100,7 @@ typedef struct settings {
 typedef struct scenario {
         char name[NAME_BYTES];
         uint64_t seed;
+        unsigned seeds; /* the scenario is judged by the worst of so many seeds; 0: the default */
 
         stream streams[STREAMS_MAX];
         unsigned tenants;       /* 0: 500 */
