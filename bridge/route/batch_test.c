@@ -317,6 +317,43 @@ TEST(an_error_status_without_results_acknowledges_no_event_whatever_the_settings
         check_two(routes[0], 200, "{}", BRIDGE_OK, BRIDGE_OK);
 }
 
+TEST(missing_ok_does_not_apply_after_a_409_or_a_range_but_after_a_400_and_other_explicit_statuses)
+{
+        static const struct {
+                const char *rules;
+                int status;
+                bridge_class of_unlisted;
+        } cases[] = {
+                {"409: ok", 409, BRIDGE_RETRY},       {"4xx: ok", 409, BRIDGE_RETRY},
+                {"4xx: ok", 422, BRIDGE_RETRY},       {"4xx: ok", 429, BRIDGE_RETRY},
+                {"4xx: ok", 400, BRIDGE_OK},          {"4xx: ok, 422: ok", 422, BRIDGE_OK},
+                {"422: ok", 422, BRIDGE_OK},          {"5xx: ok", 500, BRIDGE_OK},
+                {"2xx: ok, 409: ok", 200, BRIDGE_OK},
+        };
+        char route[200];
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                snprintf(route, sizeof(route),
+                         "status: {%s}, batch: {per_item: {missing: ok}}, answer: {reject: body exists}",
+                         cases[i].rules);
+                check_two(route, cases[i].status, "[{\"id\": \"1\"}]", BRIDGE_REJECT, cases[i].of_unlisted);
+        }
+}
+
+TEST(an_accepted_error_in_a_body_verdict_without_results_acknowledges_only_an_event_that_was_sent_alone)
+{
+        static const char route[] =
+                "status: {2xx: ok, 409: ok, 500: ok}, body_verdict: true, batch: {per_item: true}";
+        world alone = {.body = "{\"status\": 409}", .counted = 2};
+        cel_auto(bridge_config) *config = send_two(&alone, route);
+
+        check_outcome(&alone.events[0], 0, 200, BRIDGE_OK);
+        world_fini(&alone);
+        check_two(route, 200, "{\"status\": 409}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "{\"status\": 500}", BRIDGE_RETRY, BRIDGE_RETRY);
+        check_two(route, 200, "{\"status\": 201}", BRIDGE_OK, BRIDGE_OK);
+}
+
 TEST(a_list_of_failures_may_be_omitted_and_may_name_events_by_index)
 {
         static const char route[] =
@@ -480,6 +517,27 @@ TEST(an_event_that_is_refused_again_and_again_goes_alone)
         wait_for_all(&w);
         CHECK_STR(stub_api_body(&w.api, 1), "[[1],[3],[4]]");
         world_fini(&w);
+}
+
+TEST(the_last_retry_goes_alone)
+{
+        static const struct {
+                const char *settings;
+                unsigned counted, requests;
+        } cases[] = {
+                {"batch: {}, max_attempts: 2", 1, 2}, {"batch: {}, backoff: {schedule: [1s]}", 1, 2},
+                {"batch: {}, max_attempts: 1", 1, 2}, /* a 404 allows a retry even then */
+                {"batch: {}, max_attempts: 1", 0, 1}, {"batch: {}, max_attempts: 2", 0, 1},
+                {"batch: {}, max_attempts: 3", 1, 1},
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                world w = {.attempts_n = 1, .counted = cases[i].counted};
+                cel_auto(bridge_config) *config = send_two(&w, cases[i].settings);
+
+                CHECK_INT(stub_api_requests_n(&w.api), cases[i].requests);
+                world_fini(&w);
+        }
 }
 
 TEST(an_event_that_is_throttled_repeatedly_is_sent_alone_except_after_a_429)

@@ -87,6 +87,7 @@ static inline void world_init(world *w)
                 .to = {.url = w->url,
                        .method = (char *)"POST",
                        .timeout_ms = w->timeout_ms ? w->timeout_ms : 1000},
+                .attempts_max = 12,
                 .retry_after_ms_max = 60 * 1000,
                 .concurrency = w->concurrency ? w->concurrency : 64,
                 .batch = {.count = 3, .bytes = 1000, .linger_ms = 100, .per_item.is_on = true},
@@ -179,6 +180,8 @@ static inline bridge_config *send_two(world *w, const char *settings)
         CHECK_INT(bridge_config_parse("f", text, strlen(text), NULL, NULL, &config), 0);
         world_init(w);
         w->config.verdicts = config->routes[0]->verdicts;
+        w->config.discard_rejected = config->routes[0]->discard_rejected;
+        w->config.attempts_max = config->routes[0]->attempts_max;
         w->config.batch = config->routes[0]->batch;
         w->config.batch.count = 2;
         join(w, "{\"order\": 71}");

@@ -30,13 +30,15 @@ typedef enum bridge_class {
 
 typedef struct bridge_verdict {
         bridge_class class;
-        unsigned attempts_max; /* of the event; 0: as many as the route allows */
-        bool no_connection;    /* the API could not be reached at all */
-        bool said;             /* it is what the API says in words, see said.h */
-        bool ambiguous;        /* the request may have been acted on, and nobody knows */
-        bool for_good;         /* a ROUTE that no time heals: an operator must */
+        unsigned attempts_max;  /* of the event; 0: as many as the route allows */
+        bool no_connection;     /* the API could not be reached at all */
+        bool said;              /* it is what the API says in words, see said.h */
+        bool ambiguous;         /* the request may have been acted on, and nobody knows */
+        bool for_good;          /* a ROUTE that no time heals: an operator must */
+        bool is_accepted_error; /* `status` has made a 4xx or 5xx an OK */
         bool is_accepted_4xx; /* `status` has made a 4xx an OK, which may hold for only one event of a batch */
         bool is_accepted_429; /* that 4xx is a 429, so a batch must wait before it is split */
+        bool may_be_rollback; /* that 4xx may have undone the whole batch, so `missing: ok` does not apply */
         const char *why;      /* static */
 } bridge_verdict;
 
