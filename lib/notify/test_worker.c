@@ -188,6 +188,8 @@ void site_free(site *s)
         current_site = NULL;
         fixture_free(&s->f);
         cel_log_set_sink(NULL, NULL);
+        for (unsigned i = 0; i < BUS_MESSAGES_MAX; i++)
+                cel_headers_free(s->redelivered_headers[i]);
         free(s->scripted);
         free(s);
 }
@@ -196,6 +198,31 @@ void publish(site *s, unsigned n)
 {
         while (n-- > 0)
                 act(s, publish_message);
+}
+
+void redeliver(site *s, unsigned subscription, int64_t delivery_count)
+{
+        bus *b = s->scripted;
+        const cel__subscription_options *options = &b->subscriptions[subscription].options;
+        unsigned n = b->messages_n++;
+        cel_headers *headers;
+
+        CHECK_INT(cel_headers_new(&headers), 0);
+        CHECK_INT(cel_headers_set_int(headers, "x-delivery-count", delivery_count), 0);
+        s->redelivered_headers[n] = headers;
+        snprintf(b->bodies[n], sizeof(b->bodies[n]), "%u", n);
+        b->messages[n] = (cel_message){.body = b->bodies[n],
+                                       .body_bytes = strlen(b->bodies[n]),
+                                       .message_id = b->bodies[n],
+                                       .headers = headers,
+                                       .redelivered = true};
+        b->settled[n] = '-';
+        options->on_delivery(
+                options->arg,
+                &(cel__delivery){.message = &b->messages[n],
+                                 .queue = POOL,
+                                 .ticket = {.channel = b, .tag = n, .incarnation = b->incarnation}});
+        fixture_settle(&s->f);
 }
 
 site *with_plain_queue(site *s)

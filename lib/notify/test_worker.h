@@ -39,6 +39,7 @@ typedef struct site {
         cel_queue_state state;
         cel_consumer *consumer;
         cel_delivery *taken;
+        cel_headers *redelivered_headers[BUS_MESSAGES_MAX]; /* owned */
 
         const char *log_filter; /* only lines with this text are kept; NULL: all lines */
         char log[LOG_BYTES];
@@ -69,6 +70,9 @@ void site_free(site *s);
 void publish(site *s, unsigned n);
 unsigned count_ready(site *s, const char *queue);
 bool has_queue(site *s, const char *name);
+
+/* On the scripted bus. The message's body and id are its index in `settled`. */
+void redeliver(site *s, unsigned subscription, int64_t delivery_count);
 
 /* Start the worker with a failing handler, and publish `n` events. */
 void fail_first_attempts(site *s, unsigned n);

@@ -108,6 +108,36 @@ def test_keys_need_only_two_permissions_and_stay_bound_after_their_removal(site)
     assert unbound not in site.count('attempt')
 
 
+@pytest.mark.parametrize('kind, keys, may_configure, warning, broker_errors', [
+    ('direct', ['order.*', 'refund.#', '#'], True, 'is a direct exchange', 1),
+    ('direct', ['order.#'], True, 'is a direct exchange', 1),
+    ('direct', ['order paid', 'a,b', 'c#', '#general'], True, None, 1),
+    ('direct', ['order.paid'], True, None, 0),
+    ('direct', ['order.*', '#'], False, None, 1),
+    ('fanout', ['order*'], True, None, 1),
+    ('topic', ['order*', '#'], True, 'whole word', 0),
+    ('topic', ['order*', '#'], False, 'whole word', 1),
+    ('transient topic', ['order*'], True, 'whole word', 1),
+    ('topic', ['order.*', '#'], True, None, 0)])
+def test_one_probe_finds_keys_that_do_not_suit_the_exchange(site, kind, keys, may_configure, warning, broker_errors):
+    def count_broker_errors():
+        return site.bus.broker.log().count(f"exchange 'shop' in vhost '{site.bus.name}'")
+
+    with site.bus.channel() as channel:
+        channel.exchange_declare('shop', kind.split()[-1], durable='transient' not in kind, auto_delete=False)
+    site.start(url=site.bus.url(site.bus.add_user(['.*' if may_configure else '^orders', '.*', '.*'])), exchange='shop', keys=keys)
+    site.wait_handled([send(site, f'good-{number}', key, 'shop') for number, key in enumerate(keys)])
+    site.stop()
+    warnings = [line for line in site.worker.log.items() if ' WARN ' in line or ' ERROR ' in line]
+    assert len(warnings) == bool(warning) and all('WORKER-BINDING-KEY' in line and warning in line for line in warnings), warnings
+    assert count_broker_errors() <= broker_errors
+
+
+def test_a_wildcard_on_the_brokers_own_direct_exchange_causes_a_warning(site):
+    site.start(exchange='amq.direct', keys=['#'])
+    site.wait_for_log('amq.direct is a direct exchange')
+
+
 def test_a_missing_exchange_fails_the_start_and_nothing_is_declared(site):
     site.launch(**BINDINGS)
     assert site.worker.wait_exit() != 0
@@ -136,7 +166,7 @@ def test_after_a_restart_without_the_exchange_the_worker_consumes_and_binds_when
 
 DAY_MS = 86_400_000
 DELAY = {'x-message-ttl': 5000, 'x-dead-letter-exchange': 'shop'}
-IN_PLACE, ONLY_LOGGED = 'retried in place', 'above a day'
+IN_PLACE, ONLY_LOGGED = 'retried in place', 'a day or more'
 
 
 @pytest.mark.parametrize('arguments, options, error', [
@@ -145,15 +175,15 @@ IN_PLACE, ONLY_LOGGED = 'retried in place', 'above a day'
     (DELAY, {'auto_delete': True}, IN_PLACE),
     (DELAY | {'x-dead-letter-exchange': 'x' * 200, 'x-queue-type': 'quorum'}, {}, IN_PLACE),
     (DELAY | {'x-dead-letter-exchange': '', 'x-expires': DAY_MS, 'x-max-length': 9, 'x-single-active-consumer': True}, {}, IN_PLACE),
-    ({'x-message-ttl': DAY_MS, 'x-queue-type': 'quorum', 'x-single-active-consumer': True}, {}, IN_PLACE),
+    ({'x-message-ttl': DAY_MS - 1, 'x-queue-type': 'quorum', 'x-single-active-consumer': True}, {}, IN_PLACE),
     ({'x-message-ttl': 0}, {}, IN_PLACE),
-    ({'x-message-ttl': DAY_MS + 1}, {}, ONLY_LOGGED),
+    ({'x-message-ttl': DAY_MS}, {}, ONLY_LOGGED),
     (DELAY | {'x-message-ttl': 100 * DAY_MS, 'x-queue-type': 'quorum', 'x-delivery-limit': 30}, {}, ONLY_LOGGED),
     ({'x-message-ttl': DAY_MS + 1, 'x-dead-letter-exchange': 'x' * 200}, {}, ONLY_LOGGED),
     ({'x-dead-letter-exchange': 'shop'}, {}, None),
     (DELAY | {'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': QUEUE}, {}, None),
     (DELAY | {'x-dead-letter-exchange': '17', 'x-dead-letter-routing-key': QUEUE}, {}, None)])
-def test_only_a_ttl_of_at_most_a_day_without_a_routing_key_keeps_failed_events_in_place(site, arguments, options, error):
+def test_only_a_ttl_below_a_day_without_a_routing_key_keeps_failed_events_in_place(site, arguments, options, error):
     site.declare_delay_queue(arguments, **options)
     site.start(concurrency=2)
     site.publish(['failing'] * 2)

@@ -36,5 +36,5 @@ async def main(url, folder, options):
         await stopped
 
 
-logging.basicConfig()
+logging.basicConfig(level=logging.INFO)
 asyncio.run(main(*sys.argv[1:]))
