@@ -594,7 +594,7 @@ TEST(a_failed_event_has_one_entry_which_follows_the_event)
         world_fini(&w);
 }
 
-TEST(a_dead_letter_of_a_strict_route_has_no_replay_command)
+TEST(a_failed_event_of_a_strict_route_has_no_command)
 {
         world w;
         bridge_delivery d = {.route = &w.routes[0], .message = &(cel_message){0}, .attempts.key = "k"};
@@ -602,7 +602,9 @@ TEST(a_dead_letter_of_a_strict_route_has_no_replay_command)
         world_init(&w);
         w.configs[0].flow.strict = true;
         deliver_once(&w, d, BRIDGE_PROOF_DEAD_LETTER);
-        CHECK(failed_events_say(&w, "dead-letters list CONFIG --route a --key k") && !says(&w, "replay"));
+        CHECK(!failed_events_say(&w, "CONFIG") && says(&w, "dead"));
+        deliver_once(&w, d, BRIDGE_PROOF_NONE);
+        CHECK(!failed_events_say(&w, "CONFIG") && says(&w, "released"));
         d.route = &w.routes[1];
         deliver_once(&w, d, BRIDGE_PROOF_DEAD_LETTER);
         CHECK(failed_events_say(&w, "replay CONFIG --route b.c --key k"));
@@ -838,5 +840,101 @@ TEST(the_note_on_a_failing_route_ends_if_the_retry_has_gone_to_another_bridge)
         w.routes[0].meter.in_hand = 1;
         CHECK(has_note(&w, cel_time_add_ms(due, 30000), true, "is failing"));
         w.routes[0].meter.in_hand = 0;
+        world_fini(&w);
+}
+
+static size_t count_notes(world *w, cel_time now)
+{
+        json_auto_t *notes = json_array();
+
+        bridge_watch_find_notes(&w->watch, now, true, notes);
+        return json_array_size(notes);
+}
+
+TEST(blocked_keys_share_one_note_on_the_api_unless_their_events_are_suspect)
+{
+        static const struct {
+                int status;
+                unsigned blamed;
+                bool is_open, is_unreachable, offers_skip;
+                size_t notes_n;
+                const char *text;
+        } rows[] = {
+                {422, 2, false, false, true, 4, "9 more events are blocking"},
+                {422, 1, false, false, true, 1,
+                 "blocked: first check whether the API is down; 12 keys are blocked"},
+                {503, 2, false, false, true, 1, "blocked: first check"},
+                {502, 2, false, false, true, 1, "blocked: first check"},
+                {0, 2, false, false, true, 1, "blocked: first check"},
+                {422, 2, true, false, true, 1, "open: first check"},
+                {0, 0, true, true, false, 1, "restore the API"},
+                {422, 2, false, true, false, 1, "restore the API"},
+        };
+        enum { KEYS = 12 };
+        static bridge_delivery events[KEYS];
+        static bridge_server server;
+        const cel_time now = {.ns = 1};
+        world w;
+
+        world_init(&w);
+        w.routes[0].server = &server;
+        for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+                for (size_t k = 0; k < KEYS; k++) {
+                        block_route(&w, &events[k]);
+                        events[k].newer = k > 0 ? &events[k - 1] : NULL;
+                        events[k].attempts.history.status = rows[i].status;
+                        events[k].attempts.history.blamed = rows[i].blamed;
+                }
+                w.routes[0].breaker.state = rows[i].is_open ? BRIDGE_BREAKER_OPEN : BRIDGE_BREAKER_CLOSED;
+                server.unreachable = rows[i].is_unreachable ? BRIDGE_UNREACHABLE_MAX : 0;
+                CHECK_INT(count_notes(&w, now), rows[i].notes_n);
+                CHECK(has_note(&w, now, true, rows[i].text));
+                CHECK(has_note(&w, now, true, "skip CONFIG pay-17") == rows[i].offers_skip);
+                CHECK(!has_note(&w, now, false, "pay-17") && !has_note(&w, now, false, "overdrawn"));
+                w.routes[0].paused = true;
+                CHECK(!has_note(&w, now, true, "block"));
+                w.routes[0].paused = false;
+        }
+        world_fini(&w);
+}
+
+TEST(the_note_on_an_open_circuit_breaker_has_the_cause_and_the_rest_of_a_pause)
+{
+        const cel_time now = {.ns = 1}, end = cel_time_add_ms(now, 89500);
+        bridge_delivery d;
+        world w;
+
+        world_init(&w);
+        w.routes[0].breaker.state = BRIDGE_BREAKER_OPEN;
+        w.routes[0].breaker.paused_until = end;
+        snprintf(w.routes[0].breaker_why, sizeof(w.routes[0].breaker_why), "private");
+        CHECK(has_note(&w, end, true, "private") && !has_note(&w, end, false, "private"));
+        block_route(&w, &d);
+        CHECK(has_note(&w, now, true, "Retry-After pauses the whole route for another 1m30s"));
+        CHECK(count_notes(&w, now) == 1 && !has_note(&w, now, true, "skip"));
+        w.routes[0].breaker.paused_until = CEL_TIME_NEVER;
+        CHECK(has_note(&w, now, true, "is disabled") && !has_note(&w, now, true, "Retry-After"));
+        world_fini(&w);
+}
+
+TEST(only_the_dead_letters_of_a_strict_route_get_a_note)
+{
+        bridge_backlog_queue queues[] = {{.name = "dead.a", .use = "dead_letter"},
+                                         {.name = "dead.b", .use = "dead_letter", .state.messages = 5}};
+        json_auto_t *notes = json_array();
+        world w;
+
+        world_init(&w);
+        w.configs[0].flow.strict = true;
+        w.configs[0].dead_letter_queue = queues[0].name;
+        w.configs[1].dead_letter_queue = queues[1].name;
+        const bridge_watch watch = {.fleet = &w.fleet, .backlog = {.queues = queues, .n = 2}};
+
+        bridge_watch_find_strict_dead_letters(&watch, notes);
+        CHECK_INT(json_array_size(notes), 0);
+        queues[0].state.messages = 1;
+        bridge_watch_find_strict_dead_letters(&watch, notes);
+        CHECK_INT(json_array_size(notes), 1);
+        CHECK(strstr(json_string_value(json_array_get(notes, 0)), "route a has 1 dead letter:"));
         world_fini(&w);
 }

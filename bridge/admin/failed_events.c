@@ -110,13 +110,12 @@ static json_t *commands_json(const bridge_fleet *fleet, const row *r)
                            event->proof == BRIDGE_PROOF_PARKED || event->proof == BRIDGE_PROOF_DIVERTED;
         json_t *commands = json_array();
 
-        if (event->is_inbound || r->held || !*latest->key)
+        /* A single replay changes the order of a strict route. So can `list` and `where` while dead letters arrive. */
+        if (event->is_inbound || r->held || !*latest->key || is_strict(fleet, latest->route))
                 return commands;
         if (is_dead && !event->is_stray) {
                 add_command(commands, "dead-letters list", latest->route, latest->key);
-                /* A single replayed event overtakes earlier dead letters, or fails again and moves behind later dead letters. */
-                if (!is_strict(fleet, latest->route))
-                        add_command(commands, "replay", latest->route, latest->key);
+                add_command(commands, "replay", latest->route, latest->key);
         } else if (is_in_queue) {
                 add_command(commands, "where", NULL, latest->key);
         }

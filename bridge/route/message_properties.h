@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Properties that a producer may or may not set: `expiration` and `message_id`. */
+ * Properties that a producer may or may not set: `expiration`, `message_id` and `delivery_mode`. */
 #ifndef CELADON_BRIDGE_MESSAGE_PROPERTIES_H
 #define CELADON_BRIDGE_MESSAGE_PROPERTIES_H
 
@@ -15,5 +15,9 @@ bool bridge_has_expired(const bridge_delivery *d);
 
 /* Log once per route that an event gets a random Idempotency-Key, if this event does. */
 void bridge_log_missing_id(cel_ctx *ctx, bridge_route *route, const bridge_event *event);
+
+/* Warn once per route if a transient event comes from a classic queue.
+ * Waits:  never; a task of the fleet probes the queue's type. */
+void bridge_warn_of_transient_event(cel_ctx *ctx, const bridge_delivery *d);
 
 #endif

@@ -5,18 +5,20 @@ import json
 import os
 import pathlib
 import re
+import socket
 import subprocess
 import urllib.request
 
 import pytest
 
 from oracle import notification
-from parts import Admin, FileBus, bridge_config, process, program, route, run_program
+from parts import Admin, FileBus, bridge_config, poll, process, program, route, run_program
 from parts.admin import value
 from parts.browser import Browser
 from parts.terminal import Terminal
 from parts.waiting import PATIENCE_S
 
+TITLE = f'Celadon bridge on {socket.gethostname()}'
 HOSTILE = '<img src=x onerror="document.title=1">'
 SPLIT_WORDS = """const split = [], texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = document.createRange()
                  while (texts.nextNode()) for (const word of texts.currentNode.data.matchAll(/\\w+/g)) {
@@ -55,11 +57,31 @@ def test_the_page_follows_a_bridge_and_takes_text_for_text(bus, api, start_bridg
     assert 'celadon.park' not in browser.run('return document.getElementById("queues").textContent')
     admin.post('/routes/instances/pause')
     browser.wait_for('paused', 'route instances is paused')
-    assert browser.run('return document.title') == 'Celadon bridge'
+    assert browser.run('return document.title') == TITLE
     assert browser.complaints() == []
 
     assert bridge.drain() == 0
     browser.wait_for('no response')
+
+
+def test_nothing_is_green_while_text_is_selected_or_the_bridge_is_frozen(tmp_path, api, start_bridge, browser):
+    bridge = start_bridge(bridge_config(FileBus(tmp_path / 'bus.db').url(), route(api.url), admin={'listen': '127.0.0.1:0'})).ready()
+    browser.open(f'{Admin(bridge).address}/')
+    browser.wait_for(TITLE, 'runs')
+    green = browser.run("return getComputedStyle(document.querySelector('.good')).color")
+
+    def has_green():
+        return browser.run("return [...document.querySelectorAll('*')].some(node => getComputedStyle(node).color === arguments[0])", green)
+
+    browser.run("getSelection().selectAllChildren(document.querySelector('#routes .state'))")
+    poll(lambda: not has_green(), 'a page without green')
+    assert 'text is selected' in browser.text() and browser.run('return String(getSelection())') == 'runs'
+    browser.run('getSelection().removeAllRanges()')
+    poll(has_green, 'an update')
+    with bridge.suspended():
+        poll(lambda: not has_green(), 'a page without green')
+        assert 'no response' in browser.text()
+    poll(has_green, 'an update')
 
 
 @pytest.mark.long
@@ -133,7 +155,7 @@ def test_every_view_shows_the_limits_of_a_route_and_its_keys_in_trouble(tmp_path
     assert f'tenants: isolation keys in trouble (1): "{HOSTILE} [2J"' in top and '\x1b' not in top
     browser.open(f'{admin.address}/')
     browser.wait_for(f'Checking whether the API has recovered, {limit}', f'Isolation keys in trouble (1): "{HOSTILE}')
-    assert browser.run('return document.title') == 'Celadon bridge'
+    assert browser.run('return document.title') == TITLE
 
 
 @pytest.mark.long
@@ -220,6 +242,8 @@ def test_those_who_need_attention_come_first_among_many(tmp_path, start_bridge, 
     bridge = start_bridge(bridge_config(FileBus(tmp_path / 'bus.db').url(), *routes, admin={'listen': '127.0.0.1:0'}), services=False).ready()
     admin = Admin(bridge)
     browser.open(f'{admin.address}/')
+    FileBus(tmp_path / 'bus.db').publish(b'{}', exchange='', key='dead')
+    poll(lambda: re.search(r'dead_letter\t1\t.*Latest failures.*\nc0\tsource', browser.text(), re.DOTALL), 'the failures before the empty queues')
     browser.wait_for('50 of 60', 'customer-049')
     admin.post('/routes/customer-059/pause')
     assert 'customer-049' not in browser.wait_for('customer-059', 'paused: 1')

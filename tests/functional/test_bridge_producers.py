@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Properties that producers may or may not set: `expiration` and `message_id`."""
+"""Properties that producers may or may not set: `expiration`, `message_id` and `delivery_mode`."""
 
 import pytest
 
-from parts import bridge_config
+from parts import bridge_config, poll
 
 BINDING = {'binding': {'exchange': 'shop', 'queue': 'codes', 'declare_exchange': True}}
 
@@ -49,6 +49,30 @@ def test_an_expired_event_is_delivered_unless_the_route_says_otherwise(bus, api,
     assert bridge.drain() == 0
     assert 204 in answers if on_expired else not answers
     assert bus.queue('codes').ready == bus.queue('celadon.dead.codes').ready == 0
+
+
+@pytest.mark.brokers
+def test_the_log_warns_once_per_route_of_transient_events_in_a_classic_queue(bus, api, start_bridge):
+    def queue_route(name, queue_type):
+        with bus.channel() as channel:
+            channel.queue_declare(name, durable=True, auto_delete=False, arguments={'x-queue-type': queue_type})
+        return route(api, name, **{'from': {'queue': name}})
+
+    routes = route(api), route(api, 'audit'), queue_route('classic', 'classic'), queue_route('quorum', 'quorum'), queue_route('persistent', 'classic')
+    bridge = start_bridge(bridge_config(bus.url(), *routes), services=False).ready()
+
+    def publish_and_list_warnings():
+        before = len(api.answered)
+        publish(bus, b'{}', delivery_mode=1)
+        for queue, delivery_mode in ('classic', None), ('quorum', 1), ('persistent', 2):
+            bus.publish(b'{}', exchange='', key=queue, properties={'delivery_mode': delivery_mode})
+        api.answered.wait_for(before + len(routes))
+        return bridge.lines('BRIDGE-NOT-DURABLE')
+
+    poll(lambda: len(publish_and_list_warnings()) >= 3, 'the warnings')
+    publish_and_list_warnings()
+    assert bridge.drain() == 0
+    assert sorted(line.text.split()[0] for line in bridge.lines('BRIDGE-NOT-DURABLE')) == ['route=audit', 'route=classic', 'route=codes']
 
 
 def test_the_log_says_once_per_route_that_keys_are_random(bus, api, start_bridge):

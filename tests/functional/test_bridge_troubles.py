@@ -109,7 +109,7 @@ TROUBLES = {
     'the circuit breaker is open': Trouble(
         healthy=lambda shop: shop.publish(204),
         provoke=Shop.throttle,
-        warning='the circuit breaker of route orders is open', top=r'orders +open'),
+        warning='the circuit breaker of route orders is open: .*Retry-After .* for another [0-9]+m.*status: .*max_attempts', top=r'orders +open'),
     'a route is paused, and not just a standby': Trouble(
         settings={'route': ORDERED},
         healthy=lambda shop: shop.admin.wait_for('/status', lambda response: response.json()['standby']),

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "bridge/admin/advice.h"
+
+#include "bridge/route/journal.h"
+#include "bridge/text/json.h"
+#include "bridge/yaml/checks.h"
+
+static bool is_open(const bridge_route *route)
+{
+        return route->breaker.state == BRIDGE_BREAKER_OPEN;
+}
+
+/* The server also counts the connection failures of routes without a circuit breaker. */
+static bool is_unreachable(const bridge_route *route)
+{
+        return route->server && route->server->unreachable >= BRIDGE_UNREACHABLE_MAX;
+}
+
+/* The blocked key with the most events whose first event is not suspect, or NULL. */
+static const bridge_blocked_key *find_unexplained_key(const bridge_route *route, const bridge_stall *stall)
+{
+        for (size_t i = 0; i < stall->keys_n && i < BRIDGE_BLOCKED_KEYS_MAX && !route->paused; i++)
+                if (!bridge_event_is_suspect(stall->keys[i].first))
+                        return &stall->keys[i];
+        return NULL;
+}
+
+static bool can_divert(const bridge_delivery *event)
+{
+        return event->route->config->flow.order == BRIDGE_ORDER_KEY && !event->block.divert_queue;
+}
+
+static void put_blocked_route(bridge_text *text, const bridge_route *route)
+{
+        bridge_text_printf(text, "route %s is blocked%s", route->config->name,
+                           route->stoppers > 0 ? " and has stopped consuming" : "");
+}
+
+static void put_blocking_event(bridge_text *text, bridge_blocked_key key, cel_time now, bool with_details)
+{
+        const bridge_delivery *event = key.first;
+        const bridge_history *history = &event->attempts.history;
+        int64_t seconds = bridge_ms_between(event->block.history.since, now) / 1000;
+
+        bridge_text_printf(text, "an event has held up its key for %s", bridge_duration(seconds * 1000).text);
+        if (with_details)
+                bridge_text_printf(text, " (id=%s order_key=%s waiting=%u attempts=%u; last response: %s)",
+                                   bridge_log_text(bridge_shown_key(event)).text,
+                                   bridge_log_text(event->block.order_key).text, key.waiting, history->n,
+                                   *history->error ? history->error : "none");
+}
+
+/* The command ends the note, so that an operator can copy the command. */
+static void put_skip_command(bridge_text *text, const bridge_delivery *event)
+{
+        const char *id = bridge_shown_key(event);
+
+        bridge_text_printf(text,
+                           "dead-letter the event, leaving a gap in its key: celadon bridge skip CONFIG %s",
+                           *id == '-' ? "-- " : "");
+        bridge_text_put_shell(text, id);
+}
+
+static void put_retry_after(bridge_text *text, int64_t left_ms)
+{
+        bridge_text_printf(
+                text,
+                "the API's Retry-After pauses the whole route for another %s; if the API locks single records, "
+                "\"status: {429: retry, 503: retry}\" prevents such pauses, but the API then gets more requests, "
+                "and these failures can count toward max_attempts (see \"Retry-After\" in guides/retries.md)",
+                bridge_duration((left_ms + 999) / 1000 * 1000).text);
+}
+
+/* Returns false if a bad event could be the cause too. */
+static bool put_api_advice(bridge_text *text, const bridge_route *route, cel_time now)
+{
+        cel_time paused_until = route->breaker.paused_until;
+
+        if (paused_until.ns == CEL_TIME_NEVER.ns) {
+                bridge_text_puts(text,
+                                 "the route is disabled; check \"to.url\", then reload or probe the route");
+        } else if (paused_until.ns > now.ns) {
+                put_retry_after(text, bridge_ms_between(now, paused_until));
+        } else if (is_unreachable(route)) {
+                bridge_text_puts(
+                        text,
+                        "the latest requests did not reach the API; restore the API, or stop this bridge if another bridge can reach the API");
+        } else {
+                bridge_text_puts(text, "first check whether the API is down");
+                return false;
+        }
+        return true;
+}
+
+static json_t *finish_note(bridge_text *text)
+{
+        json_t *note = text->error == 0 ? bridge_json_text(text->bytes) : NULL;
+
+        bridge_text_fini(text);
+        return note;
+}
+
+bool bridge_event_is_suspect(const bridge_delivery *event)
+{
+        const bridge_history *history = &event->attempts.history;
+
+        return history->blamed > 1 && history->status > 0 && !bridge_status_is_throttle(history->status) &&
+               !is_open(event->route) && !is_unreachable(event->route);
+}
+
+json_t *bridge_suspect_event_note(bridge_blocked_key key, cel_time now, bool with_details)
+{
+        bridge_text text = {.bytes_max = SIZE_MAX / 2};
+
+        put_blocked_route(&text, key.first->route);
+        bridge_text_puts(&text, ": ");
+        put_blocking_event(&text, key, now, with_details);
+        if (with_details) {
+                if (can_divert(key.first))
+                        bridge_text_puts(&text, "; if the API refuses the whole key, use \"divert\"");
+                bridge_text_puts(&text, "; to ");
+                put_skip_command(&text, key.first);
+        }
+        return finish_note(&text);
+}
+
+bool bridge_api_may_be_down(const bridge_route *route, const bridge_stall *stall)
+{
+        return is_open(route) || find_unexplained_key(route, stall);
+}
+
+json_t *bridge_api_note(const bridge_route *route, const bridge_stall *stall, cel_time now, bool with_details)
+{
+        const bridge_blocked_key *key = find_unexplained_key(route, stall);
+        bridge_text text = {.bytes_max = SIZE_MAX / 2};
+
+        if (is_open(route))
+                bridge_text_printf(&text, "the circuit breaker of route %s is open", route->config->name);
+        else
+                put_blocked_route(&text, route);
+        bridge_text_puts(&text, ": ");
+        bool is_cause_known = put_api_advice(&text, route, now);
+
+        if (is_open(route) && stall->cause)
+                bridge_text_printf(&text, "; blocked keys stall all other keys, because %s", stall->cause);
+        else if (key && stall->keys_n > 1)
+                bridge_text_printf(&text, "; %u keys are blocked", stall->keys_n);
+        if (is_cause_known)
+                return finish_note(&text);
+        if (!key) {
+                if (with_details)
+                        bridge_text_printf(&text, " (%s)", route->breaker_why);
+                return finish_note(&text);
+        }
+        bridge_text_puts(&text, "; ");
+        put_blocking_event(&text, *key, now, with_details);
+        if (with_details) {
+                bridge_text_puts(&text, "; only if the API is healthy, ");
+                if (can_divert(key->first))
+                        bridge_text_puts(&text, "\"divert\" the key, or ");
+                put_skip_command(&text, key->first);
+        }
+        return finish_note(&text);
+}
