@@ -22,6 +22,8 @@ DEAD_LETTERS = 'celadon_bridge_queue_messages{queue="dead",use="dead_letter"}'
 DELIVERED = 'celadon_bridge_settled_total{route="r",outcome="ok"}'
 DIVERTED = 'celadon_bridge_settled_total{route="r",outcome="diverted"}'
 DEAD_LETTERED = 'celadon_bridge_settled_total{route="r",outcome="dead"}'
+SKIPPED = 'celadon_bridge_dead_total{route="r",reason="skipped"}'
+UNPROCESSABLE = 'celadon_bridge_dead_total{route="r",reason="unprocessable"}'
 OLDEST = 'celadon_bridge_oldest_unsettled_seconds{route="r"}'
 BLOCKED = 'celadon_bridge_blocked_seconds{route="r"}'
 BLOCKED_EVENTS = 'celadon_bridge_order_blocked_events{route="r"}'
@@ -33,6 +35,9 @@ PAUSED = 'celadon_bridge_paused{route="r"}'
 HEALTHY = {UP: 1, STARTED: 0, BUILD: 1, ORDER_BY_KEY: 1, SOURCE: 1, READY: 0, CONSUMERS: 1, DELIVERED: lambda t: 10_000 + 10 * t, DEAD_LETTERED: 0}
 OWN_QUEUE = {ORDER_BY_KEY: None, ORDER_BY_QUEUE: 1}
 NO_DELIVERIES = {DELIVERED: 10_000}
+NO_DIVERT_ROUTE = {'celadon_bridge_divert_info{route="r",queue="d"}': 1, 'celadon_bridge_queue_messages{queue="d",use="divert"}': 5,
+                   'celadon_bridge_queue_consumers{queue="d",use="divert"}': 0}
+SECOND_FAULT_S = 13 * MINUTE
 
 
 class Incident(NamedTuple):
@@ -42,10 +47,19 @@ class Incident(NamedTuple):
     series: dict
     has_history: bool = True  # Prometheus has scraped the healthy bridge before
     job: str = ''  # by default the incident's name; target-alerts.yaml watches only the job "celadon"
+    known_until_s: int = 0  # the alerts that fire at this time have paged already, and do not count
 
 
 def pages_within(minutes, alert, name, series, **options):
     return Incident(name, minutes, {alert}, series, **options)
+
+
+def pages_again_within(minutes, alert, name, first, second):
+    """An operator tolerates the first fault, whose alert keeps firing. Then the second fault begins."""
+    def combine(series):
+        return lambda t: sample((HEALTHY | first | (second if t > SECOND_FAULT_S else {})).get(series), t)
+
+    return Incident(name, SECOND_FAULT_S // MINUTE + minutes, {alert}, {series: combine(series) for series in first | second}, known_until_s=SECOND_FAULT_S)
 
 
 def never_pages(name, series, minutes=25):
@@ -125,9 +139,7 @@ INCIDENTS = [
     never_pages('the standby is paused', {standby(PAUSED): 1, standby(HELD): 0}),
     never_pages('a route with an empty queue is paused in its configuration', NO_DELIVERIES | {PAUSED: 1, CONSUMERS: 0}),
     never_pages('all events belong to a diverted account', NO_DELIVERIES | {HELD: 7, DIVERTED: lambda t: 10 * t}),
-    pages_within(5, 'CeladonStrictRouteStalled', 'the route of a divert queue is missing',
-                 {'celadon_bridge_divert_info{route="r",queue="d"}': 1, 'celadon_bridge_queue_messages{queue="d",use="divert"}': 5,
-                  'celadon_bridge_queue_consumers{queue="d",use="divert"}': 0}),
+    pages_within(5, 'CeladonStrictRouteStalled', 'the route of a divert queue is missing', NO_DIVERT_ROUTE),
 
     # --- RabbitMQ and Prometheus
     pages_within(6, 'CeladonStrictRouteStalled', 'the queue loses its majority, and reports zeros', NO_DELIVERIES | {CONSUMERS: 0}),
@@ -140,4 +152,16 @@ INCIDENTS = [
     # --- Dead letters
     pages_within(1, 'CeladonStrictDeadLetter', 'a dead letter is older than the first scrape', {DEAD_LETTERS: 1}, has_history=False),
     pages_within(1, 'CeladonStrictDeadLetter', 'another consumer has taken a dead letter', {DEAD_LETTERED: 1, DEAD_LETTERS: 0}),
+    pages_within(6, 'CeladonStrictDeadLetter', 'an operator skips payments', dict.fromkeys([SKIPPED, DEAD_LETTERED, DEAD_LETTERS], lambda t: 1 + t // MINUTE)),
+    Incident('a new Prometheus sees the counts of replayed dead letters', 6, set(), {UNPROCESSABLE: 9, DEAD_LETTERED: 9}, has_history=False),
+
+    # --- A second fault
+    pages_again_within(1, 'CeladonStrictRouteDeadLettering', 'a dead letter follows a skipped payment',
+                       {SKIPPED: 1, UNPROCESSABLE: 0, DEAD_LETTERED: 1, DEAD_LETTERS: 1}, {UNPROCESSABLE: 1, DEAD_LETTERED: 2, DEAD_LETTERS: 2}),
+    pages_again_within(1, 'CeladonStrictRouteDeadLettering', 'a dead letter follows a skipped payment, and zeros are omitted',
+                       {SKIPPED: 1, DEAD_LETTERED: 1, DEAD_LETTERS: 1}, {UNPROCESSABLE: 1, DEAD_LETTERED: 2, DEAD_LETTERS: 2}),
+    pages_again_within(5, 'CeladonStrictRouteStalled', 'the prefetch fills while a divert queue has no route', NO_DIVERT_ROUTE, {READY: 900}),
+    pages_again_within(5, 'CeladonStrictRouteStalled', 'the prefetch fills while an account is blocked', {BLOCKED: blocking}, {READY: 900}),
+    pages_again_within(5, 'CeladonStrictRouteStalled', 'the queue loses its majority while the standby is paused', {standby(PAUSED): 1}, {CONSUMERS: 0}),
+    pages_again_within(3, 'CeladonBridgeDown', 'the active bridge stops while the standby is down', {standby(BUILD): 1, standby(UP): 0}, {UP: 0}),
 ]

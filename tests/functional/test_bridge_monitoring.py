@@ -61,8 +61,10 @@ def test_each_incident_of_a_strict_route_pages_in_time_or_never(tmp_path):
             numbers = [sample(before if t < 0 else during, t) for t in range(-history_s, end_s + 1, step_s)]
             inputs.append({'series': name.replace('{', f'{{{job},' if 'instance=' in name else f'{{{job},instance="a",'),
                            'values': ' '.join('stale' if number is None else f'{number:f}' for number in [*numbers, None])})
-        paged = (f'count_over_time(ALERTS{{{job},alertstate="firing",{pages}}}[1h])' for pages in ('severity="critical"', f'alertname=~"{warnings}"'))
-        checks.append({'expr': f'group by (alertname) ({" or ".join(paged)})', 'eval_time': f'{history_s + end_s}s',
+        paged = ' or '.join(f'count_over_time(ALERTS{{{job},alertstate="firing",{pages}}}[1h])' for pages in ('severity="critical"', f'alertname=~"{warnings}"'))
+        if incident.known_until_s:  # Alertmanager does not page again for the same labels
+            paged = f'({paged}) unless ALERTS offset {end_s - incident.known_until_s}s'
+        checks.append({'expr': f'group by (alertname) ({paged})', 'eval_time': f'{history_s + end_s}s',
                        'exp_samples': [{'labels': f'{{alertname="{alert}"}}', 'value': 1} for alert in incident.alerts]})
     test = {'interval': f'{step_s}s', 'input_series': inputs, 'promql_expr_test': checks}
     check_rules(tmp_path, [ALERTS, ROOT / 'examples/production/target-alerts.yaml'], f'{step_s}s', [test])
@@ -77,11 +79,11 @@ def test_each_alert_links_to_a_troubleshooting_section_that_names_the_alert():
 
 
 @contextlib.contextmanager
-def prometheus(folder, target):
+def prometheus(folder, *targets):
     """Gives a function that runs a query and returns its series."""
     address = f'127.0.0.1:{process.free_port()}'
     (folder / 'prometheus.yaml').write_text(json.dumps({'global': {'scrape_interval': '500ms'}, 'rule_files': [str(ALERTS)],
-                                                        'scrape_configs': [{'job_name': 'celadon', 'static_configs': [{'targets': [target]}]}]}))
+                                                        'scrape_configs': [{'job_name': 'celadon', 'static_configs': [{'targets': targets}]}]}))
 
     def query(expression):
         with urllib.request.urlopen(f'http://{address}/api/v1/query', urllib.parse.urlencode({'query': expression}).encode()) as response:
@@ -98,6 +100,18 @@ def prometheus(folder, target):
         yield query
     finally:
         process.end(server)
+
+
+@pytest.mark.long
+def test_a_tile_of_queue_counts_tells_omitted_zeros_from_a_disconnected_broker(tmp_path):
+    """With more than 256 routes, the bridge omits the counts that are 0."""
+    tiles = [panel for panel in DASHBOARD['panels'] if panel['title'] in ('Waiting events', 'Dead letters in queues', 'Overdue delayed events')]
+    assert len(tiles) == 3
+    series = {'build_info': '1 1', 'broker_connected': '1 0', 'parked_overdue': '0 0', 'queue_consumers{queue="q",use="source"}': '1 stale'}
+    checks = [{'expr': re.sub(r'\$\w+', '.*', tile['targets'][0]['expr']), 'eval_time': time, 'exp_samples': samples}
+              for tile in tiles for time, samples in (('0m', [{'value': 0}]), ('1m', []))]
+    inputs = [{'series': f'celadon_bridge_{name}', 'values': values} for name, values in series.items()]
+    check_rules(tmp_path, [], '1m', [{'interval': '1m', 'input_series': inputs, 'promql_expr_test': checks}])
 
 
 @pytest.mark.long
@@ -125,7 +139,9 @@ def test_every_query_runs_in_a_prometheus_that_scrapes_a_bridge(tmp_path, api, a
                             'CeladonCertificateExpiring': 'down', 'CeladonReloadPending': None}.items():
             poll(lambda: [labels.get('route') for labels in matches(alert)] == [name], alert)  # the first dead letter is enough
 
-        for metric in re.findall(r'celadon_bridge_\w+', ALERTS.read_text() + json.dumps(DASHBOARD['panels'])):
+        metrics = set(re.findall(r'celadon_bridge_\w+', ALERTS.read_text() + json.dumps(DASHBOARD['panels'])))
+        assert 'HELP celadon_bridge_divert_info ' in admin.ask('/metrics').text  # no route of this bridge diverts
+        for metric in metrics - {'celadon_bridge_divert_info'}:
             poll(lambda: query(metric), metric)
         for panel in DASHBOARD['panels']:
             for target in panel['targets']:

@@ -27,6 +27,7 @@ HANGING_S_MAX, KILLED_S_MAX, WEBHOOK_S_MAX, SILENT_S_MAX, SILENT_AS_SHIPPED_S_MA
 ALERT_S_MAX, OUTAGE_PAGE_S_MAX, BLOCKED_PAGE_S_MAX = 180, 360, 900
 PAYMENT_BYTES_MAX, REPLAY_MEMORY_BYTES = 512 * 1024, 64 * 1024 * 1024
 GUIDE, API = 'guides/payments.md', replaced('https://api.example.com')
+DEAD_LETTERING = 'CeladonStrictRouteDeadLettering'
 SILENCES = {'frozen_host': lambda host: host.frozen(), 'dropped_packets': lambda host: host.dropping_packets(),
             'frozen_process': lambda host: host.frozen(rf'system.slice/system-celadon\x2dbridge.slice/{UNIT}.service')}
 COUNT_DEAD_LETTERS, COMPARE_ROLLBACK, ROLL_BACK, VERIFY_ROLLBACK = procedure('Roll back a change')
@@ -408,12 +409,14 @@ def test_a_wrong_order_key_is_noticed_and_its_dead_letters_are_recovered_in_orde
             shop.reload(RELOAD)  # an operator who skips that step
             shop.surge('second', 200)
             poll(lambda: count_dead_letters() > 0, 'the count of the dead letters')
+            shop.expect_page(DEAD_LETTERING, 'wrong order key', time.monotonic())
         wait_for_empty_queue(deployment)
         shop.replayed = logged_dead_letters(shop)
         assert len(shop.replayed) >= 400
         payments.refused.clear()
         shop.reload(ROLL_BACK)
         deployment.run(REPLAY)
+        poll(lambda: re.search('^(0 replayed|there are no dead letters)', deployment.run(REPLAY), re.MULTILINE), 'the end of the replay')
         with shop.traffic():
             shop.surge('second', 20)
 
@@ -447,6 +450,7 @@ def test_dead_letters_beyond_the_memory_of_a_replay_are_recovered_in_order(deplo
             deployment.run(KEEP_PREVIOUS)
             shop.roll_out(order_key='{json:/acount}')
             payments.send(accounts, SURGE_PER_S, lambda body: body.ljust(sizes.pop(0)))
+            shop.expect_page(DEAD_LETTERING, 'dead letters after a skip', time.monotonic())
         if is_reordered:  # an operator who replays too early
             host.run(f'{REPLAY[1].strip()} --limit 10')
         wait_for_empty_queue(deployment)
