@@ -14,6 +14,7 @@ import oslo_messaging
 import pytest
 from oslo_config import cfg
 
+from celadon._secrets import describe_error, text_of
 from parts import PATIENCE_S, FileBus, process
 from test_python_aio import aio, celadon, in_a_loop
 from test_python_casts import until
@@ -115,6 +116,19 @@ async def test_a_dead_letter_describes_each_kind_of_exception_without_its_hidden
         await until(lambda: worker.stats().dead_lettered == len(cases))
     headers = [letter.headers['x-celadon-error'].removeprefix('attempt 1 has failed (max_attempts): ') for letter in bus.take('orders.dead')]
     assert headers == [text for _, text in cases]
+
+
+def test_the_mask_changes_only_the_password_in_json_with_a_url_and_an_email_address():
+    def encode(url):
+        values = {'url': url, 'email': 'ann@shop'}, [[url], -1.5, None, {'to': 'ann@shop'}], {url: 'ann@shop'}
+        texts = [json.dumps(value, separators=(',', ':')) for value in values]
+        return [*texts, *map(json.dumps, texts), *(text.replace('"', "'") for text in texts)]
+
+    harmless = 'https://api', 'https://api:8443', 'https://api:8443?a=1', 'http://[::1]:80', 'ssh://git@host'
+    passwords = SECRET, '12"34', "it's", 'a",b', 'a@b:c', '{"}'
+    for url, masked in [*((url, url) for url in harmless), *((f'amqp://shop:{password}@host', 'amqp://shop:***@host') for password in passwords)]:
+        assert [text_of(aio.Reject(text)) for text in encode(url)] == encode(masked)
+        assert describe_error(OSError(encode(url)[0])) == repr(OSError(encode(masked)[0]))
 
 
 @in_a_loop
