@@ -44,6 +44,17 @@ def url(bus):
     return bus.url()
 
 
+@pytest.mark.parametrize(('scheme', 'query', 'seconds'), [('rabbit', '', 10), ('AMQP', '?', 10), ('amqp', '?heartbeat_timeout_threshold=#note', 10),
+                                                          ('amqp', '?heartbeat%5Ftimeout_threshold=25', 25), ('rabbit', '?heartbeat_timeout_threshold=0', 0)])
+def test_the_heartbeat_timeout_is_10_seconds_unless_the_url_sets_it(bus, url, scheme, query, seconds):
+    with AmqpProxy(bus.broker.port) as proxy:
+        tuning = proxy.at('client', 'connection.tune-ok', hold)
+        tuning.release()
+        celadon.publish(scheme + bus.url(port=proxy.port).removeprefix('rabbit').partition('?')[0] + query, QUEUE, 1, timeout=PATIENCE_S)
+        celadon._publisher._close_transports()
+    assert [int.from_bytes(frame.raw[-3:-1], 'big') for frame in tuning.happened.items()] == [seconds]
+
+
 def test_threads_share_one_connection(bus, url):
     with ThreadPoolExecutor(8) as threads:
         list(threads.map(lambda number: celadon.publish(url, QUEUE, number, timeout=PATIENCE_S), range(40)))
