@@ -6,7 +6,7 @@
 
 It also needs prometheus_client. Failed events wait in the queue shop-payments.retry, and rejected events in shop-payments.dead.
 
-uvicorn handles SIGTERM, so the application must not call celadon.aio.stopped(). uvicorn exits only after the startup and all requests have ended,
+uvicorn handles SIGTERM, so the service runs with signals=False. uvicorn exits only after the startup and all requests have ended,
 so neither may wait for the broker without a limit."""
 import asyncio
 import contextlib
@@ -43,23 +43,20 @@ class WorkerCollector(Collector):
         yield CounterMetricFamily('shop_worker_dead_lettered', 'Events that were moved to the dead-letter queue.', stats.dead_lettered)
 
 
-async def run_until_cancelled(worker: celadon.aio.Worker) -> None:
-    async with worker:
-        await asyncio.Event().wait()
-
-
 @contextlib.asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with celadon.aio.connect(os.environ['TRANSPORT_URL']) as bus:
         app.state.bus = bus
         app.state.worker = bus.worker(book, queue=QUEUE)
+        app.state.service = celadon.aio.Service(app.state.worker)
         app.state.registry = CollectorRegistry()
         app.state.registry.register(WorkerCollector(app.state.worker))
-        task = asyncio.create_task(run_until_cancelled(app.state.worker))  # a worker's start waits for the broker
+        task = asyncio.create_task(app.state.service.run(signals=False))
         try:
             yield
         finally:
-            task.cancel()  # the bus still waits for the running handlers
+            task.cancel()
+            await asyncio.wait([task])  # for the running handlers
 
 
 app = FastAPI()
@@ -76,15 +73,16 @@ async def report_payment(order: int) -> None:
 
 @app.get('/health')
 async def check_health() -> None:
-    stats = app.state.worker.stats()
-    if not stats.running:
-        raise HTTPException(503, 'the worker is not running')
-    if stats.stalled:
-        raise HTTPException(503, 'the worker is stalled')
-    try:
-        await app.state.bus.check_health()
-    except celadon.aio.MessagingException as error:
-        raise HTTPException(503, str(error)) from None
+    health = app.state.service.health()
+    if not health.ready:
+        raise HTTPException(503, health.reason)
+
+
+@app.get('/live')
+async def check_liveness() -> None:
+    health = app.state.service.health()
+    if not health.live:
+        raise HTTPException(503, health.reason)
 
 
 @app.get('/metrics')

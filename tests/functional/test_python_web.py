@@ -142,7 +142,8 @@ def test_the_example_stops_on_sigterm_after_the_broker_went_down(bus):
     with contextlib.closing(Shop(bus.notifying_url(port=port))) as shop:
         with AmqpProxy(bus.broker.port, port):
             poll(lambda: shop.request('GET', '/health') == 200, 'the worker')
-        assert (shop.request('POST', '/orders/7/paid'), shop.request('GET', '/health')) == (503, 503)
+        poll(lambda: shop.request('GET', '/health') == 503, 'the failed probe')
+        assert (shop.request('POST', '/orders/7/paid'), shop.request('GET', '/live')) == (503, 200)
         shop.stop()
 
 
@@ -150,7 +151,7 @@ def test_the_example_stops_on_sigterm_after_the_broker_went_down(bus):
 @pytest.mark.skipif(sys.version_info < (3, 10) or not importlib.util.find_spec('fastapi'), reason='this Python has no usable FastAPI')
 def test_the_example_starts_and_stops_while_the_broker_is_down():
     with contextlib.closing(Shop(f'rabbit://127.0.0.1:{process.free_port()}/')) as shop:
-        assert shop.request('GET', '/health') == 503
+        assert (shop.request('GET', '/health'), shop.request('GET', '/live')) == (503, 200)
         shop.stop()
 
 
@@ -187,8 +188,10 @@ async def test_the_example_books_good_orders_beside_failing_orders_and_its_probe
         await until(lambda: len(ledger) >= 41)
         is_broken = False
         await until(lambda: len(ledger) >= 45)
+        await until(shop.app.state.service.health)
         await shop.check_health()
         monkeypatch.setattr('celadon._core.read_worker_state', lambda state: (0, True))  # a real stall takes a minute
+        await until(lambda: 'stalled' in shop.app.state.service.health().reason)
         with pytest.raises(shop.HTTPException) as raised:
             await shop.check_health()
         assert raised.value.status_code == 503 and 'stalled' in raised.value.detail
