@@ -20,6 +20,7 @@ class Api(FaultServer):
         self.throttles = lambda: False  # decides for each request whether the request gets HTTP 429
         self.throttled = set()  # ids of the events whose requests get HTTP 429, unless a request also has a duplicate
         self.retry_after = lambda: 1  # decides the seconds for each HTTP 429
+        self.script = None  # replaces all these rules: returns the status and any Retry-After for the ids of a request
         self._accounts = accounts
         self._allowed = {}  # by account: the number of further responses
         self._changed = threading.Condition()
@@ -42,6 +43,12 @@ class Api(FaultServer):
                 return status
         return 500 if self.fails() else 200
 
+    def _choose_response(self, ids):
+        if self.script:
+            return self.script(ids)
+        status = self._choose_status(ids)
+        return status, self.retry_after() if status == 429 else None
+
     def _respond(self, visit):
         while True:
             request = visit.read()
@@ -51,12 +58,12 @@ class Api(FaultServer):
             with self._changed:
                 self._changed.wait_for(lambda: self._allowed.get(account))
                 self._allowed[account] -= 1
-                status = self._choose_status(ids)
+                status, retry_after = self._choose_response(ids)
                 self.failing.difference_update(ids)
                 if status == 200 or (status == 409 and len(ids) == 1):
                     for event_id in ids:
                         account.record_delivery(event_id)
-            visit.answer(request, status, f'Retry-After: {self.retry_after()}\r\n' if status == 429 else '')
+            visit.answer(request, status, f'Retry-After: {retry_after}\r\n' if retry_after else '')
 
 
 class MeasuredBridge(Bridge):

@@ -56,11 +56,12 @@ def deep_backlog(trial):
     trial.finish(trial.start_bridge, config)
 
 
-def deliver_with_default_retries(trial, count, fails):
-    """The route has no settings, so a parked event waits for at least 10 s."""
-    orders = trial.account('orders')
+def deliver_with_default_retries(trial, count, fails, order_keys=0):
+    """The route has no retry settings, so a parked event waits for at least 10 s."""
+    orders = trial.account('orders', order_keys=order_keys)
     trial.publish(orders, texts(1) * count)
-    route = {key: trial.route(orders)[key] for key in ('name', 'from', 'to')}
+    route = trial.route(orders)
+    del route['backoff']
     config = json.dumps({'transport': trial.bus.url(), 'admin': {'listen': '127.0.0.1:0'}, 'routes': [route]})
     trial.api.fails = fails
     trial.api.release()
@@ -77,7 +78,7 @@ def random_failures(trial):
 
 
 @scenario
-def overloaded_api(trial):
+def overloaded_api(trial, order_keys=0):
     """a route with the default retries, whose API accepts 200 requests per second and returns 500 for the others"""
     used_slots = set()
 
@@ -87,7 +88,13 @@ def overloaded_api(trial):
         used_slots.add(slot)
         return is_used
 
-    deliver_with_default_retries(trial, 3000, is_overloaded)
+    deliver_with_default_retries(trial, 3000, is_overloaded, order_keys)
+
+
+@slow_scenario
+def ordered_overload(trial):
+    """the same API, and a route with 50 order keys"""
+    overloaded_api(trial, order_keys=50)
 
 
 @scenario
@@ -152,8 +159,61 @@ def maintenance_window(trial):
     deliver_despite_retry_after(trial, is_in_window)
 
 
-def config_with_splits(trial, orders, accepted=409):
-    route = trial.route(orders, batch={'count': 16}, status={accepted: 'ok'})
+@scenario
+def ordered_maintenance(trial):
+    """an ordered route meets five seconds of maintenance, whose Retry-After exceeds order_block_max"""
+    def respond(ids):
+        requests = trial.api.requests.items(100)
+        return (503, 5) if requests and time.monotonic() < requests[0].arrived + 5 else (200, None)
+
+    payments = trial.account('payments', order_keys=50)
+    trial.publish(payments, texts(1) * 300)
+    trial.api.script = respond
+    config = trial.config(trial.route(payments, order_block_max='3s'))
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def ordered_lasting_lock(trial):
+    """the opposite: the first event of the only key always gets such a Retry-After, and must be dead-lettered"""
+    payments = trial.account('payments', order_keys=1)
+    locked = trial.publish(payments, texts(1) * 30)[0]
+    trial.api.script = lambda ids: (503, 2) if locked in ids else (200, None)
+    config = trial.config(trial.route(payments, order_block_max='1s'))
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def ordered_rollout(trial):
+    """a bad rollout fails one event of three keys three times, and then all events; a Retry-After stands for six minutes of that outage"""
+    failures, has_long_wait = Counter(), threading.Event()
+
+    def respond(ids):
+        if unlucky not in ids and failures[unlucky] < 3:
+            time.sleep(0.1)  # so that the other keys still have events when the outage begins
+            return 200, None
+        failures.update(ids)
+        if unlucky in ids and len(failures) > 1:
+            has_long_wait.set()
+            return 500, 360
+        return 500, None
+
+    payments = trial.account('payments', order_keys=3)
+    unlucky = trial.publish(payments, texts(1) * 150)[3]
+    trial.api.script = respond
+    config = trial.config(trial.route(payments, concurrency=1))  # so the bridge has read each earlier response
+    trial.api.release()
+    trial.start_bridge(config)
+    poll(has_long_wait.is_set, 'a retry during the outage')
+    trial.stop_all()
+    trial.api.script = None
+    trial.finish(trial.start_bridge, config)
+
+
+def config_with_splits(trial, orders, accepted=409, **settings):
+    route = trial.route(orders, batch={'count': 16}, status={accepted: 'ok'}, **settings)
     route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
     return trial.config(route)
 
@@ -195,6 +255,17 @@ def accepted_4xx(trial):
     trial.expect_progress(count=30)
     poll(lambda: not trial.bus.queue('orders').unacked, 'the last acknowledgement')
     trial.finish(trial.start_bridge, config, count=30)
+
+
+@scenario
+def batch_with_one_retry(trial):
+    """batches with `max_attempts: 2`, where the API returns 500 for each request with one poison message"""
+    orders = trial.account('orders')
+    poison = trial.publish(orders, texts(1) * 64)[7]
+    trial.api.script = lambda ids: (500 if poison in ids else 200, None)
+    config = config_with_splits(trial, orders, max_attempts=2)
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
 
 
 def fill_shared_source(trial):
