@@ -201,6 +201,30 @@ TEST(a_consumer_that_the_broker_ended_is_begun_anew_on_a_fresh_channel)
         world_fini(&w);
 }
 
+TEST(only_a_refusal_of_basic_consume_removes_the_consumers_timeout_argument)
+{
+        for (uint16_t is_refusal = 0; is_refusal < 2; is_refusal++) {
+                amqp_channel_close_t close = {.reply_code = AMQP_PRECONDITION_FAILED,
+                                              .class_id = is_refusal ? AMQP_BASIC_CLASS : 0,
+                                              .method_id = is_refusal ? (uint16_t)AMQP_BASIC_CONSUME_METHOD
+                                                                      : 0};
+                world w;
+
+                world_init(&w);
+                w.channel.options.long_consumer_timeout = true;
+                fixture_actor *consumer = fixture_act(&w.connection.f, FIXTURE_TASK, "consumer", consume, &w);
+                fixture_act(&w.connection.f, FIXTURE_TASK, "supervisor", supervise, &w.connection.amqp);
+                CHECK_INT(channel_on_method(&w.channel, AMQP_CHANNEL_CLOSE_METHOD, &close), 0);
+                cel__buf_clear(&w.connection.amqp.out, 0);
+                fixture_settle(&w.connection.f);
+                grant(&w, AMQP_CHANNEL_OPEN_METHOD);
+                grant(&w, AMQP_BASIC_CONSUME_METHOD);
+                CHECK_DONE(consumer, 0);
+                CHECK_INT(chore_has(chore_about(&w.channel, "q", NULL), LONG_TIMEOUT), !is_refusal);
+                world_fini(&w);
+        }
+}
+
 /* --- What somebody deletes -------------------------------------------------------------------- */
 
 static int declare(cel_ctx *ctx, void *arg)

@@ -158,6 +158,17 @@ bool chore_is_done(const cel__amqp_channel *channel, const chore *c)
                c->done_in >= (kept ? channel->first_here : channel->incarnation);
 }
 
+bool channel_delivers(const cel__amqp_channel *channel)
+{
+        cel__list_for_each (node, &channel->chores) {
+                const chore *c = cel__container(node, chore, node);
+
+                if (c->kind == CHORE_CONSUME && chore_is_done(channel, c))
+                        return true;
+        }
+        return false;
+}
+
 /* Schedules the chores in the order in which they were requested. */
 void channel_schedule_chores(cel__amqp_channel *channel)
 {
@@ -276,6 +287,8 @@ static int explain_chore(cel_ctx *ctx, const chore *c, int code)
 {
         cel_refusal refusal = {.queue = c->queue, .exchange = c->exchange, .reason = c->error_text};
 
+        if (chore_has(c, QUEUE_UNAVAILABLE) && (code == CEL_EAGAIN || code == CEL_ETIMEDOUT))
+                return cel_fail(ctx, code, "queue \"%s\" is unavailable: " CEL__UNAVAILABLE_CAUSE, c->queue);
         switch (c->refused_over) {
         case 0:
                 return cel_fail(ctx, code, "%s \"%s\": %s", *c->queue ? "queue" : "exchange",
@@ -336,7 +349,7 @@ static int chore_await_outcome(cel_ctx *ctx, chore *c, cel_queue_state *ret_stat
         cel__amqp_ref(amqp);
         c->refs++;
         int r = cel_await(ctx, outcome, NULL);
-        if (r < 0 && cel_future_done(outcome))
+        if (r < 0 && (cel_future_done(outcome) || (r == CEL_ETIMEDOUT && chore_has(c, QUEUE_UNAVAILABLE))))
                 explain_chore(ctx, c, r);
         else if (r == CEL_ETIMEDOUT) /* the caller returns, but the chore stays scheduled */
                 cel__amqp_timed_out(ctx, amqp);
@@ -490,7 +503,7 @@ int cel__amqp_cancel_consumers(cel_ctx *ctx, cel__amqp_channel *channel)
 void cel__amqp_delete_queue(cel__amqp_channel *channel, const char *queue)
 {
         amqp_queue_delete_t method = {.queue = amqp_cstring_bytes(queue), .nowait = true};
-        bool ours = false;
+        bool ours = false, is_unavailable = false;
 
         cel__list_for_each (node, &channel->chores) {
                 chore *c = cel__container(node, chore, node);
@@ -498,9 +511,10 @@ void cel__amqp_delete_queue(cel__amqp_channel *channel, const char *queue)
                 if (strcmp(c->queue, queue) == 0) {
                         unwant(c); /* never declare or consume the queue again */
                         ours = true;
+                        is_unavailable |= chore_has(c, QUEUE_UNAVAILABLE);
                 }
         }
         channel_disturb(channel);
-        if (ours && channel->open)
+        if (ours && channel->open && !is_unavailable && strcmp(channel->amqp->late_queue, queue) != 0)
                 conn_send(channel->amqp, channel->number, AMQP_QUEUE_DELETE_METHOD, &method);
 }

@@ -120,8 +120,12 @@ static void begin_anew(cel__amqp_channel *channel, chore *c, const chore *consum
 
 static int check_alone(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *channel, chore *c)
 {
+        if (unavailable_check(ctx, own->amqp, c->queue) != REQUEST_SEND)
+                return own->amqp->stream ? 0 : CEL_ECLOSED;
         int r = requests_make(ctx, own, c, consumer_of(channel, c->queue) != NULL);
 
+        if (r >= 0)
+                c->traits &= ~QUEUE_UNAVAILABLE;
         bool refused = r == CEL_ECLOSED && own->close_code < 0;
         bool lost = refused ? own->close_code == CEL_ENOTFOUND && own->asked == AMQP_QUEUE_DECLARE_METHOD
                             : r >= 0 && is_deserted(channel, c);
@@ -130,6 +134,8 @@ static int check_alone(cel_ctx *ctx, cel__amqp_channel *own, cel__amqp_channel *
                 begin_anew(channel, c, consumer);
                 if (channel->options.on_lost && (refused || may_be_lost(c)))
                         channel->options.on_lost(channel->options.arg, c->queue);
+        } else if (consumer && own->close_code == CEL_EAGAIN) {
+                chore_note_unavailable(channel, c); /* a busy queue keeps its consumer */
         } else if (refused) {
                 c->retry_ms =
                         CHORE_RETRY_MS_MIN; /* as after a failure, so that its channel loses no deliveries */
@@ -240,7 +246,8 @@ static const chore *find_probed(const cel__amqp_channel *channel)
                 const chore *c = cel__container(node, chore, node);
 
                 if (c->kind == CHORE_DECLARE && !may_be_lost(c) && !channel->reads_stream && channel->open &&
-                    consumer_of(channel, c->queue) && !needs_order(channel, c))
+                    consumer_of(channel, c->queue) && !needs_order(channel, c) &&
+                    !unavailable_is_silent(channel->amqp, c->queue))
                         return c;
         }
         return NULL;

@@ -11,7 +11,6 @@
 
 enum {
         PASS_TASKS_MAX = 32, /* that open channels and declare at once */
-        BARRED_MS = 600000,  /* a channel that is one too many costs the connection: not sooner again */
         RENEW_MS = 250,      /* a channel is opened anew, but not more often than that */
         RETRY_MS_MIN = 500,
         RETRY_MS_MAX = 1500,
@@ -44,6 +43,9 @@ static int renew_channel(cel_ctx *ctx, cel__amqp_channel *channel)
 static int reconcile_closing(cel_ctx *ctx, cel__amqp_channel *channel)
 {
         channel_abandon_chores(channel);
+        if (channel->close_code ==
+            CEL_EAGAIN) /* the whole broker may have frozen, and only a request shows that */
+                channel_open(ctx, channel);
         if (channel->open)
                 channel_close(ctx, channel);
         if (!channel->amqp->stream) /* lost meanwhile; that has retired it, and it may be in use again */

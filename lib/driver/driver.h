@@ -7,6 +7,7 @@
 #ifndef CEL_DRIVER_DRIVER_H
 #define CEL_DRIVER_DRIVER_H
 
+#include "base/unavailable.h"
 #include "rt/ctx.h"
 #include "wire/url.h"
 
@@ -49,7 +50,8 @@ typedef struct cel__subscription_options {
         bool in_order;              /* as in cel_notification_listener_options */
         bool declare_only;          /* the queues are not consumed */
         bool long_consumer_timeout; /* as in cel_notification_listener_options */
-        /* The bus has lost this queue by itself; it is declared again, but may be lost again later. Called on the loop: must not wait.
+        cel__if_unavailable if_unavailable;
+        /* The broker has lost this queue, or the queue is unavailable. The queue is declared again. Called on the loop: must not wait.
          * NULL: nobody needs to know. */
         void (*on_lost)(void *arg, const char *queue);
         /* Called on the loop outside any task: must not wait. Takes what `delivery` holds, by copying the
@@ -106,6 +108,10 @@ struct cel__driver {
 
         /* As cel_transport_isolate(); NULL: no message that the bus refuses disturbs others. */
         int (*isolate)(void *bus);
+
+        /* As the functions of driver/unavailable.h. NULL: every queue is available. */
+        void (*limit_queue_wait)(void *bus, int64_t wait_ms);
+        void (*each_unavailable)(void *bus, cel__unavailable_fn *fn, void *arg);
 
         int (*ready)(cel_ctx *ctx, void *bus); /* as cel_transport_ready() */
 

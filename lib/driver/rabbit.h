@@ -56,6 +56,7 @@ typedef struct rabbit {
         cel__url *url;                    /* owned */
         cel__url *(*read_url)(void *arg); /* NULL: the password stays as it is */
         void *read_url_arg;               /* borrowed until it is closed or freed */
+        int64_t queue_wait_ms;            /* see cel__amqp_options */
         rabbit_options options;
         cel__driver_settings settings;
         queue_manager names;

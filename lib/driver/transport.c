@@ -6,6 +6,7 @@
 #include "driver/driver.h"
 #include "driver/errands.h"
 #include "driver/predeclared.h"
+#include "driver/unavailable.h"
 #include "driver/workers.h"
 #include "rt/ctx.h"
 #include "wire/compress.h"
@@ -286,6 +287,38 @@ int cel__transport_leave(cel_ctx *ctx, cel__transport_use *use, int r)
 void cel__transport_forbid_declarations(cel_transport *transport)
 {
         transport->forbids_declarations = true;
+}
+
+void cel__transport_limit_queue_wait(cel_transport *transport, int64_t wait_ms)
+{
+        if (transport->driver->limit_queue_wait)
+                transport->driver->limit_queue_wait(transport->bus, wait_ms);
+}
+
+void cel__transport_each_unavailable(const cel_transport *transport, cel__unavailable_fn *fn, void *arg)
+{
+        if (transport->driver->each_unavailable)
+                transport->driver->each_unavailable(transport->bus, fn, arg);
+}
+
+typedef struct queue_search {
+        const char *name; /* borrowed */
+        bool is_found;
+} queue_search;
+
+static void compare_queue_name(const char *queue, void *arg)
+{
+        queue_search *search = arg;
+
+        search->is_found |= strcmp(queue, search->name) == 0;
+}
+
+bool cel__transport_is_unavailable(const cel_transport *transport, const char *queue)
+{
+        queue_search search = {.name = queue};
+
+        cel__transport_each_unavailable(transport, compare_queue_name, &search);
+        return search.is_found;
 }
 
 cel__list *cel__transport_workers(cel_transport *transport)

@@ -344,6 +344,7 @@ static void on_queue_lost(void *arg, const char *queue);
 /* An errand: make a queue with a name of its own, and use it from then on. A queue that has a name already was tried before. */
 static int open_reply_queue(cel_ctx *ctx, void *arg)
 {
+        enum { NAMES_MAX = 64 };
         callers *c = arg;
         reply_queue *next = c->before;
         cel_queue queue = {.name = next->name,
@@ -355,16 +356,21 @@ static int open_reply_queue(cel_ctx *ctx, void *arg)
                                              .queues_n = 1,
                                              .acks_may_wait = true, /* a reply that comes twice is dropped */
                                              .outlasts_stop = true,
+                                             .if_unavailable = CEL__UNAVAILABLE_FAILS,
                                              .on_lost = on_queue_lost,
                                              .on_delivery = on_reply,
                                              .arg = c};
         void *subscription = NULL;
-        int r = *next->name ? 0
-                            : cel__driver_name_queue(ctx, c->driver, c->bus, "reply_", next->name,
-                                                     sizeof(next->name));
+        int r = CEL_EAGAIN;
 
-        if (r >= 0)
-                r = c->driver->subscribe(ctx, c->bus, &options, &subscription);
+        /* With use_queue_manager, a new name can belong to an earlier process's queue on a lost node. */
+        for (unsigned n = 0; r == CEL_EAGAIN && n < NAMES_MAX; n++) {
+                r = *next->name && n == 0 ? 0
+                                          : cel__driver_name_queue(ctx, c->driver, c->bus, "reply_",
+                                                                   next->name, sizeof(next->name));
+                if (r >= 0)
+                        r = c->driver->subscribe(ctx, c->bus, &options, &subscription);
+        }
         c->renews = false;
         if (r < 0)
                 return r;

@@ -87,6 +87,7 @@ static int server_subscribe(cel_ctx *ctx, const cel__transport_use *use, cel_rpc
                 .queues_n = sizeof(queues) / sizeof(queues[0]),
                 .prefetch = server->concurrency + AHEAD,
                 .sparing = !settings->fanout_stream, /* a channel remembers where in one stream it is */
+                .if_unavailable = CEL__UNAVAILABLE_PROCEEDS,
                 .on_delivery = turns_on_delivery,
                 .arg = server};
         return cel__transport_subscribe(ctx, use, &options, &server->subscription);
