@@ -284,7 +284,10 @@ static int open_source(cel_ctx *ctx, const job *j, cel_transport **ret_bus)
         cel_bus_messages_free(first, n);
         if (r >= 0)
                 r = cel_transport_open(ctx, j->url, ret_bus);
-        return r < 0 ? r : cli_connect(ctx, *ret_bus, 0);
+        if (r < 0)
+                return r;
+        bridge_limit_queue_wait(*ret_bus, CEL__QUEUE_WAIT_MS);
+        return cli_connect(ctx, *ret_bus, 0);
 }
 
 static int print_message(cel_ctx *ctx, const job *j, const cel_message *message)

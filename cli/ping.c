@@ -6,6 +6,7 @@
  * only where somebody consumes, and expires with the time to answer it: nothing stays behind. */
 #include "cli/cli.h"
 
+#include "base/broker_error.h"
 #include "bridge/admin/metrics.h"
 #include "bridge/inspect/management.h"
 #include "bridge/text/text.h"
@@ -184,6 +185,8 @@ static int ask(cel_ctx *ctx, job *j, ping_server *server)
         /* RabbitMQ says so, too, of a quorum queue that does not answer it at once. */
         if (r >= 0 && queue.consumers == 0 && cel_sleep_ms(ctx, ASK_AGAIN_MS) >= 0)
                 r = cel_transport_inspect_queue(ctx, j->bus, name, &queue);
+        if (r == CEL_ENOTFOUND && cel__broker_error_is_unavailable(cel_ctx_error_text(ctx, r)))
+                cli_say(&cli_ping, "queue \"%s\" is unavailable: its node is down", name);
         if (r == CEL_ENOTFOUND || (r >= 0 && queue.consumers == 0)) {
                 server->state = PING_ABSENT;
                 return 0;

@@ -183,6 +183,7 @@ int cli_status_of(int r)
         case CEL_EREMOTE:
         case CEL_EUNROUTABLE:
         case CEL_ENOTFOUND:
+        case CEL_EAGAIN: /* an unavailable queue */
         case CEL_ENACK:
                 return CLI_REMOTE;
         case CEL_ECANCELED: /* SIGTERM, since SIGINT ends the program before anybody asks */

@@ -8,6 +8,8 @@
 
 #include "bridge/text/text.h"
 
+#include "base/unavailable.h"
+
 #include <celadon/transport.h>
 
 enum { BRIDGE_TRANSPORT_URL_BYTES_MAX = 64 * 1024 }; /* as in cel_transport_open() */
@@ -51,7 +53,10 @@ unsigned bridge_transport_url_prefetch(const char *url);
 void bridge_transport_url_put_vhost(bridge_text *to, const char *url);
 
 /* Like cel_transport_open(), but rereads the secrets before each connection attempt. While a secret is
- * unreadable, its previous value is used. */
+ * unreadable, its previous value is used. A request for an unavailable queue fails with CEL_EAGAIN. */
 int bridge_transport_open(cel_ctx *ctx, const char *written, cel_transport **ret_transport);
+
+/* As cel__transport_limit_queue_wait(). */
+void bridge_limit_queue_wait(cel_transport *transport, int64_t wait_ms);
 
 #endif

@@ -42,6 +42,15 @@ const char *bridge_route_refusal(const bridge_route *route);
 /* Is it refused because nobody has declared its queue or exchange yet? */
 bool bridge_route_awaits_owner(const bridge_route *route);
 
+typedef enum bridge_unavailable {
+        BRIDGE_UNAVAILABLE_NONE,
+        BRIDGE_UNAVAILABLE_SOURCE,
+        BRIDGE_UNAVAILABLE_OUTPUT, /* a dead-letter queue or the response queue */
+} bridge_unavailable;
+
+/* The unavailable queue that keeps a refused route from starting. */
+bridge_unavailable bridge_route_find_unavailable(const bridge_route *route);
+
 /* Does at least one broker give it events? */
 bool bridge_route_is_open(const bridge_route *route);
 

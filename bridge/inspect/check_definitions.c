@@ -35,7 +35,7 @@ static int report_result(cel_ctx *ctx, const bridge_looking *l, const char *kind
                         l->findings, BRIDGE_WRONG,
                         "%s \"%s\" is missing, and the configuration has \"declare: false\": " BRIDGE_IMPORT_REMEDY,
                         kind, name);
-        else if (result == CEL_EACCESS)
+        else if (result == CEL_EACCESS || result == CEL_EAGAIN)
                 bridge_find(l->findings, BRIDGE_WRONG, "%s", cel_ctx_error_text(ctx, result));
         else
                 return result;

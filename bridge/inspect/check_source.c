@@ -208,7 +208,8 @@ int bridge_look_at_source(cel_ctx *ctx, const bridge_looking *l, const bridge_qu
         if (r >= 0 && !queue)
                 r = bridge_probe_source_queue(ctx, l->transport, use->route, use->name, &queue);
         if (r < 0)
-                return bridge_needs_is_refusal(r) ? 0 : r;
+                return bridge_needs_is_refusal(r) || r == CEL_EAGAIN ? 0
+                                                                     : r; /* the route's check reports both */
         if (all) {
                 judge_consumers(l, use, queue, state.consumers);
                 judge_lifetime(l, use, queue);

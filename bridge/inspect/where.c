@@ -142,7 +142,7 @@ static int look_at_queues(cel_ctx *ctx, search *s, const bridge_uses *uses)
                         tell_waiting(s, use->name, queue.messages, NULL);
                 if (r == CEL_ENOTFOUND) {
                         r = 0;
-                } else if (r == CEL_EBUSY ||
+                } else if (r == CEL_EBUSY || r == CEL_EAGAIN ||
                            (r < 0 && cel_refusal_of(ctx))) { /* continue with the other queues */
                         tell_waiting(s, use->name, queue.messages, cel_ctx_error_text(ctx, r));
                         r = 0;

@@ -6,6 +6,7 @@
 #include "bridge/route/due_queue.h"
 #include "bridge/route/park.h"
 #include "bridge/route/predeclared.h"
+#include "driver/unavailable.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +14,8 @@
 
 enum {
         OTHERS_MS_MAX = 2000,
+
+        UNAVAILABLE_PAUSE_MS = 1000,
 
         /* A link can serve 500 routes with two queues each: see backlog_queue.c. */
         LINK_QUEUES_MAX = 1000,
@@ -109,6 +112,12 @@ cel_transport_stats bridge_broker_stats(const bridge_broker *broker)
         return all;
 }
 
+void bridge_broker_each_unavailable(const bridge_broker *broker, cel__unavailable_fn *fn, void *arg)
+{
+        for (const bridge_link *link = broker->links; link; link = link->next)
+                cel__transport_each_unavailable(link->transport, fn, arg);
+}
+
 /* --- Brokers ---------------------------------------------------------------------------------- */
 
 static void broker_free(cel_ctx *ctx, bridge_broker *broker)
@@ -196,7 +205,9 @@ int bridge_broker_ready(cel_ctx *ctx, bridge_broker *broker, const bridge_park_c
         if (r >= 0 && !broker->has_ladder) {
                 broker->has_ladder = true; /* set first, so that concurrent callers do not declare the
                                             * queues too */
-                r = bridge_park_declare(ctx, broker->transport, park);
+                do                         /* all routes need the delay queues */
+                        r = bridge_park_declare(ctx, broker->transport, park);
+                while (r == CEL_EAGAIN && (r = cel_sleep_ms(ctx, UNAVAILABLE_PAUSE_MS)) >= 0);
                 if (r == CEL_ENOTFOUND && park->is_predeclared) /* only the events that need the queue wait */
                         r = 0;
                 broker->has_ladder = r >= 0;

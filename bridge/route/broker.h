@@ -5,6 +5,7 @@
 #ifndef CELADON_BRIDGE_BROKER_H
 #define CELADON_BRIDGE_BROKER_H
 
+#include "base/unavailable.h"
 #include "bridge/config/config.h"
 #include "bridge/config/uses.h"
 #include "bridge/route/exchange.h"
@@ -88,6 +89,9 @@ void bridge_broker_part(cel_ctx *ctx, bridge_broker *broker, cel_transport *tran
 
 /* The combined state of all transports of the broker. */
 cel_transport_stats bridge_broker_stats(const bridge_broker *broker);
+
+/* As cel__transport_each_unavailable(), for all links. */
+void bridge_broker_each_unavailable(const bridge_broker *broker, cel__unavailable_fn *fn, void *arg);
 
 /* Release a reference.
  * Waits:  at most 2 seconds, to close the connections if this is the last reference. */
