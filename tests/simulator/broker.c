@@ -6,7 +6,7 @@
  *
  * A channel passes COMMANDS_MAX acknowledgements to a quorum queue. It holds further acknowledgements back until the queue has committed
  * the first ones, and drops them if it closes before that. */
-#include "broker.h"
+#include "broker_connection.h"
 
 #include "base/assert.h"
 #include "rt/runtime.h"
@@ -31,39 +31,6 @@ enum {
 };
 
 static const int64_t epoch_ms = INT64_C(1893456000000); /* the store wants a time of day */
-
-typedef struct connection {
-        cel__list node; /* in broker->connections */
-        broker *broker;
-        void *peer;         /* borrowed */
-        cel_stream *stream; /* borrowed */
-        cel__buf in, out;
-        cel_event *has_output; /* owned */
-        cel__list channels;
-        bool has_greeted, is_open;
-        bool is_closing; /* all that comes is ignored, but for the end of the close */
-        bool is_over;    /* what is in `out` is the last */
-        bool is_blocked;
-        bool is_read_only;
-        int64_t heartbeat_ms; /* 0: none */
-} connection;
-
-typedef struct channel {
-        cel__list node; /* in connection->channels */
-        connection *connection;
-        uint16_t number, prefetch;
-        bool is_closing, confirms;
-        uint64_t published, delivered; /* the last tags */
-        cel__list unacked;             /* of delivery, by tag */
-        cel__list unconfirmed;         /* of confirm, by tag */
-        unsigned commands_n;           /* acknowledgements for quorum queues, since the last commit */
-        int64_t commit_ms;             /* when the next commit is due */
-
-        /* The message that is coming. */
-        bool is_publishing, is_mandatory;
-        char exchange[NAME_BYTES], key[NAME_BYTES];
-        cel__content *content; /* owned; NULL before its header */
-} channel;
 
 typedef struct consumer {
         cel__list node; /* in broker->consumers, until its channel closes */
@@ -287,6 +254,11 @@ int broker_keep_time(cel_ctx *ctx, void *arg)
         while (r != CEL_ECANCELED) {
                 int64_t next_ms = STORE_NEVER;
 
+                cel__list_for_each (c, &b->connections) {
+                        int64_t resume_ms = silent_queue_resume(cel__container(c, connection, node));
+
+                        next_ms = MIN(next_ms, resume_ms);
+                }
                 broker_begin(b);
                 cel_assert(store_sweep(&b->vhost.store) >= 0);
                 cel__list_for_each (c, &b->connections)
@@ -340,12 +312,14 @@ static void empty_channel(channel *ch)
 static void free_channel(channel *ch)
 {
         empty_channel(ch);
+        ch->connection->broker->channels_n--;
         cel__list_remove(&ch->node);
         free(ch);
 }
 
 static void free_channels(connection *c)
 {
+        silent_queue_drop_frames(c);
         cel__list_for_each (node, &c->channels)
                 free_channel(cel__container(node, channel, node));
 }
@@ -444,6 +418,13 @@ static consumer *find_consumer(const channel *ch, amqp_bytes_t tag)
                         return c;
         }
         return NULL;
+}
+
+const char *broker_consumed_queue(const channel *ch, amqp_bytes_t tag)
+{
+        const consumer *c = find_consumer(ch, tag);
+
+        return c ? c->queue_name : "";
 }
 
 static bool add_consumer(channel *ch, const amqp_basic_consume_t *m)
@@ -645,7 +626,7 @@ static bool answer_on_connection(connection *c, amqp_method_number_t id, const v
 
 static bool open_channel(connection *c, uint16_t number)
 {
-        if (c->broker->takes_no_channels)
+        if (c->broker->takes_no_channels || c->broker->channels_n >= c->broker->channels_max)
                 return vhost_refuse(
                         &c->broker->vhost, AMQP_NOT_ALLOWED,
                         "NOT_ALLOWED - number of channels opened for user 'guest' has reached the maximum allowed user limit of (0)");
@@ -655,6 +636,7 @@ static bool open_channel(connection *c, uint16_t number)
         cel__list_init(&ch->unacked);
         cel__list_init(&ch->unconfirmed);
         cel__list_append(&c->channels, &ch->node);
+        c->broker->channels_n++;
         return send_empty_answer(c, number, AMQP_CHANNEL_OPEN_METHOD, false);
 }
 
@@ -681,7 +663,8 @@ static bool answer_method(connection *c, uint16_t number, channel *ch, amqp_meth
         if (id == AMQP_CHANNEL_OPEN_METHOD)
                 return vhost_refuse(&c->broker->vhost, AMQP_CHANNEL_ERROR,
                                     "CHANNEL_ERROR - second 'channel.open' seen");
-        return is_permitted(c, id, method) && answer_on_channel(ch, id, method);
+        return is_permitted(c, id, method) && silent_queue_permits(ch, id, method) &&
+               answer_on_channel(ch, id, method);
 }
 
 /* --- Messages --------------------------------------------------------------------------------- */
@@ -749,7 +732,7 @@ static void take_content(channel *ch, const cel__frame *frame)
 
 /* --- Connections ------------------------------------------------------------------------------ */
 
-static void take_frame(connection *c, const cel__frame *frame)
+void broker_take_frame(connection *c, const cel__frame *frame)
 {
         channel *ch = NULL;
         amqp_method_number_t id;
@@ -759,6 +742,8 @@ static void take_frame(connection *c, const cel__frame *frame)
         cel__list_for_each (node, &c->channels)
                 if (cel__container(node, channel, node)->number == frame->channel)
                         ch = cel__container(node, channel, node);
+        if (c->broker->is_frozen || (ch && silent_queue_holds(ch, frame)))
+                return;
         if (frame->type != CEL__FRAME_METHOD) {
                 if (ch && !ch->is_closing)
                         take_content(ch, frame);
@@ -812,7 +797,7 @@ static int read_on(cel_ctx *ctx, connection *c)
 
         cel_assert(r >= 0);
         if (r > 0) {
-                take_frame(c, &frame);
+                broker_take_frame(c, &frame);
                 cel__buf_consume(&c->in, n);
                 return 0;
         }
@@ -857,6 +842,7 @@ void broker_serve(cel_ctx *ctx, broker *b, cel_stream *stream, void *peer)
 
         cel__list_append(&b->connections, &c.node);
         cel__list_init(&c.channels);
+        cel__list_init(&c.held_frames);
         cel__buf_init(&c.in, BUFFER_BYTES_MAX);
         cel__buf_init(&c.out, BUFFER_BYTES_MAX);
         cel_assert(cel_event_new(&c.has_output) >= 0 &&
@@ -880,7 +866,7 @@ void broker_serve(cel_ctx *ctx, broker *b, cel_stream *stream, void *peer)
 
 void broker_open(cel_ctx *ctx, broker *b)
 {
-        *b = (broker){.clock = cel__runtime_clock(cel_ctx_runtime(ctx))};
+        *b = (broker){.clock = cel__runtime_clock(cel_ctx_runtime(ctx)), .channels_max = UINT32_MAX};
         vhost_open(&b->vhost);
         cel__list_init(&b->connections);
         cel__list_init(&b->consumers);

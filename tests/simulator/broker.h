@@ -22,6 +22,12 @@ typedef struct broker_fate {
 /* Why messages are requeued, or why a consumer ends. A client has chosen all causes but the first. */
 typedef enum broker_cause { BROKER_IMPOSED, BROKER_NACKED, BROKER_CANCELLED, BROKER_CLOSED } broker_cause;
 
+typedef enum broker_silence {
+        BROKER_QUEUE_BUSY,   /* requests wait without a limit */
+        BROKER_NODE_CRASHED, /* requests are refused after 75 s, as on RabbitMQ 4.3 */
+        BROKER_NODE_STOPPED, /* requests are refused immediately */
+} broker_silence;
+
 typedef struct broker {
         vhost vhost;
         int64_t commit_ms; /* for a quorum queue to commit a channel's acknowledgements */
@@ -35,6 +41,10 @@ typedef struct broker {
         bool is_full;              /* the store does not grow */
         bool takes_no_connections; /* a limit is reached */
         bool takes_no_channels;
+        unsigned channels_max, channels_n; /* of all connections, as a user's max-channels */
+        bool is_frozen;                    /* the broker only sends heartbeats */
+        const char *silent_queues;         /* see broker_silence_queues() */
+        broker_silence silence;
         const char *full_queue; /* borrowed; its messages are refused; NULL: there is none */
 
         /* For who watches it; each may be NULL. `peer` is that of broker_serve(). */
@@ -82,6 +92,10 @@ void broker_crash(broker *b);
 
 /* While there is an alarm, nothing more is read from a connection that publishes. */
 void broker_set_alarm(broker *b, bool has_alarm);
+
+/* The queues that match the shell pattern reply to no queue.declare, basic.consume or basic.cancel. Their messages still flow. `pattern` is
+ * borrowed; NULL ends the fault. */
+void broker_silence_queues(broker *b, const char *pattern, broker_silence silence);
 
 /* Its consumers are told. */
 void broker_delete_queue(broker *b, const char *name);

@@ -155,6 +155,24 @@ static void withhold_confirms(cel_ctx *ctx, fault *f)
         f->host->slow_queue = NULL;
 }
 
+/* Closed channels make the bridges declare their queues again. */
+static void silence_queue(cel_ctx *ctx, fault *f)
+{
+        broker *b = &f->host->broker;
+        broker_silence silence = (broker_silence)draw_below(&f->dice, BROKER_NODE_STOPPED + 1);
+
+        broker_silence_queues(b, draw_below(&f->dice, 4) == 0 ? "celadon.dead.*" : f->name, silence);
+        tell("fault", "%s: %s", b->silent_queues,
+             (const char *[]){"busy", "the node has crashed", "the node is stopped"}[silence]);
+        broker_close_holders(b, f->name);
+        if (toss(f))
+                cel__list_for_each (node, &sim.cables)
+                        if (cel__container(node, cable, node)->host == f->host)
+                                network_cut(cel__container(node, cable, node), true, true);
+        cel_sleep_ms(ctx, f->ms);
+        broker_silence_queues(b, NULL, silence);
+}
+
 /* A bridge replaces such a message by a copy, before a delivery limit drops it. */
 static void age_messages(cel_ctx *ctx, fault *f)
 {
@@ -406,6 +424,8 @@ static const struct kind kinds[] = {
         {"a connection will end under the next message", AT_ALL, true, doom_publisher},
         {"a delay queue will get events whose queue is deleted", AT_ALL, false, announce_orphans},
         {"the API is unwell for one tenant", AT_ALL, true, upset_tenant},
+        {"a queue is unavailable", AT_QUEUE, true, silence_queue},
+        {"a consumed queue is unavailable", AT_CONSUMED_QUEUE, true, silence_queue},
         {"the source queue's messages are near its delivery limit", AT_BRIDGE, false, spend_deliveries},
         {"an operator skips a blocking event", AT_BRIDGE, false, skip_event},
 };
