@@ -1,0 +1,244 @@
+# SPDX-License-Identifier: Apache-2.0
+"""One of three nodes is lost, with default settings and mixed queue types. Only the work that needs its classic queues may stop.
+
+CI kills the node. `make soak-lost-node` also stops and freezes the node. tests/simulator/unavailable_test.c checks the time limits."""
+
+import collections
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import yaml
+
+from parts import Admin, Client, process, program, releases
+from parts.bridge import documented_config, run_program
+from parts.cluster import Cluster
+from parts.proxy import AmqpProxy
+from parts.rabbitmq import PASSWORD, USER, Vhost
+from parts.waiting import PATIENCE_S, Feed, poll
+
+SERVICE = pathlib.Path(__file__).parents[1] / 'support/lost_node_service.py'
+RECOVERY_S = 120 + PATIENCE_S  # the other nodes give up a frozen node after 75 s
+ORDERS_MAX = 5000
+LOST_QUEUES = 'legacy', 'legacy-jobs', 'celadon.dead.audit'
+
+pytestmark = pytest.mark.long
+soak = pytest.mark.skipif(not os.environ.get('CELADON_SOAK'), reason='`make soak-lost-node` runs this test')
+
+
+def declare(bus, queue, kind='classic'):
+    with bus.channel() as channel:
+        channel.queue_declare(queue, durable=True, auto_delete=False, arguments={'x-queue-type': kind})
+
+
+def send(bus, queue, name):
+    bus.publish(json.dumps({'id': name, 'account': 1}).encode(), exchange='', key=queue,
+                properties={'message_id': name, 'delivery_mode': 2, 'content_type': 'application/json'})
+
+
+def name_of(request):
+    return json.loads(request.body)['id']
+
+
+def await_log(bridge, log_id, text='', start=0):
+    return bridge.log.first(lambda line: line.id == log_id and text in line.text, start, RECOVERY_S, f'{log_id} {text}')
+
+
+class Service:
+    def __init__(self, *arguments):
+        self.lines = Feed(f'the output of {arguments[0]}')
+        self.process = process.spawn([sys.executable, SERVICE, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                     env={**os.environ, 'PYTHONPATH': str(pathlib.Path(program()).parent / 'python')})
+        process.follow(self.process.stdout, lambda line: self.lines.append(line or ''))
+
+    def await_line(self, text):
+        self.lines.first(lambda line: text in line, seconds=RECOVERY_S, what=text)
+
+    def await_reply(self, since):
+        """The seconds from `since` to the first later call that got its reply."""
+        line = self.lines.first(lambda line: line.startswith('reply ') and float(line[6:]) > since, seconds=RECOVERY_S, what='a reply')
+        return float(line[6:]) - since
+
+    def close(self):
+        process.end(self.process)
+        print(*(line for line in self.lines.items() if not line.startswith('reply ')), sep='\n')
+
+
+class Site:
+    """The bridges and the workers avoid the last node, so that no duplicate has an excuse. One RPC service uses that node, through a proxy."""
+
+    def __init__(self, stack, api):
+        self.stack, self.api = stack, api
+        self.cluster = stack.enter_context(Cluster(version=releases.NEWEST, frugal=True))
+        *survivors, self.node = self.cluster.nodes
+        self.bus = Vhost(survivors[0], self.cluster.vhost().name)
+        self.url = 'rabbit://' + ','.join(f'{USER}:{PASSWORD}@127.0.0.1:{node.port}' for node in survivors) + f'/{self.bus.name}'
+        self.proxy = AmqpProxy(self.node.port)
+        self.is_over = threading.Event()
+        self.orders = []
+        stack.callback(lambda: self.proxy.close())
+        stack.callback(self.is_over.set)
+        api.respond = self.respond
+        for queue in LOST_QUEUES:
+            declare(Vhost(self.node, self.bus.name), queue)
+        for queue, kind in {'audit': 'classic', 'added': 'classic', 'jobs': 'quorum'}.items():
+            declare(self.bus, queue, kind)
+
+    def respond(self, request):
+        if name_of(request) == 'payment-1':
+            self.is_over.wait()
+        return 422 if name_of(request).startswith('bad') else 204
+
+    def route(self, queue, path=''):
+        return {'name': queue, 'from': {'queue': queue}, 'to': {'url': f'{self.api.url}/{path}'}}
+
+    def config(self):
+        config = yaml.safe_load(documented_config('README.md', self.url, self.api.url))
+        payments = {'name': 'payments', 'from': {'binding': {'exchange': 'amq.topic', 'keys': ['payment'], 'queue': 'payments'}},
+                    'to': {'url': self.api.url, 'timeout': '10m'}, 'strict': True, 'order_key': 'json:/account'}
+        config['routes'] += [payments, self.route('audit'), self.route('legacy')]
+        return config
+
+    def start_service(self, *arguments):
+        return self.stack.enter_context(contextlib.closing(Service(*arguments)))
+
+    def send_orders(self, port):
+        with contextlib.closing(Client(port)) as client:
+            while not self.is_over.wait(0.2) and len(self.orders) < ORDERS_MAX:
+                name = f'order-{len(self.orders)}'
+                self.orders.append((name, client.send('/orders', json.dumps({'id': name}).encode())[0]))
+
+    def await_requests(self, *names):
+        self.api.requests.wait_for_each(names, name_of, RECOVERY_S)
+
+    def lose_node(self, fault):
+        getattr(self.node, fault)()
+        self.proxy.close()
+        self.proxy = AmqpProxy(self.bus.broker.port, self.proxy.port)
+
+
+@pytest.fixture
+def site(api):
+    with contextlib.ExitStack() as stack:
+        yield Site(stack, api)
+
+
+def check_commands(site, path, fault):
+    failed = (1,) if fault == 'shut_down' else (2,)
+    commands = [(('bridge', 'replay', path), 'celadon.dead.audit', failed),
+                (('bridge', 'dead-letters', 'summary', path), 'celadon.dead.audit', failed),
+                (('bridge', 'where', path, 'bad-1'), 'celadon.dead.audit', (0, *failed)),
+                (('bridge', 'replay', '--url', site.url, '--queue', 'legacy-jobs.dead'), 'legacy-jobs', failed),
+                (('doctor', path), 'legacy', (1,))]
+    with ThreadPoolExecutor(len(commands)) as pool:
+        for done, (_, queue, statuses) in zip(pool.map(lambda command: run_program(*command[0]), commands), commands):
+            output = done.stdout + done.stderr
+            print(done.args, done.returncode, output)
+            assert done.returncode in statuses and f'queue "{queue}"' in output and 'its node is down' in output
+            assert 'there are no dead letters' not in output and 'there is no queue' not in output
+
+
+@pytest.mark.newest
+@pytest.mark.parametrize('fault', ['kill', pytest.param('shut_down', marks=soak), pytest.param('suspend', marks=soak)])
+def test_a_lost_node_stops_only_its_own_queues(site, start_bridge, note, fault):
+    config = site.config()
+    bridge = start_bridge(yaml.dump(config), services=False).ready()
+    workers = site.start_service('workers', site.url)
+    moved = site.start_service('rpc', site.bus.url(port=site.proxy.port), 'moved', 'staying')
+    staying = site.start_service('rpc', site.bus.url(), 'staying', 'moved')
+    sending = ThreadPoolExecutor().submit(site.send_orders, int(config['http']['listen'].rpartition(':')[2]))
+    for queue, name in ('payments', 'payment-1'), ('payments', 'payment-2'), ('audit', 'bad-1'), ('jobs', 'long'), ('legacy-jobs', 'old'):
+        send(site.bus, queue, name)
+    site.await_requests('payment-1')
+    bridge.wait_log('BRIDGE-DEAD-LETTER')
+    workers.await_line('job long')
+    workers.await_line('job old')
+    moved.await_reply(0)
+    staying.await_reply(0)
+
+    site.lose_node(fault)
+    lost_at = time.monotonic()
+    standby = start_bridge(yaml.dump(site.config()), services=False)
+    await_log(standby, 'BRIDGE-READY')
+    note(f'a bridge started in {time.monotonic() - lost_at:.0f} s')
+    note(f'the RPC client recovered in {moved.await_reply(lost_at):.0f} s, and the server in {staying.await_reply(lost_at):.0f} s')
+    await_log(standby, 'BRIDGE-ROUTE-WAITS', 'queue "legacy" is unavailable')
+    await_log(standby, 'BRIDGE-ROUTE-WAITS', 'queue "celadon.dead.audit" is unavailable')
+
+    config['routes'][-2:] = site.route('audit', 'new'), site.route('legacy', 'new'), site.route('added')
+    bridge.reload(yaml.dump(config), expect=None)
+    await_log(bridge, 'BRIDGE-RELOADED')
+    assert standby.drain() == 0
+    for queue, name in ('added', 'added-1'), ('audit', 'bad-2'), ('audit', 'audit-1'), ('jobs', 'short'):
+        send(site.bus, queue, name)
+    site.await_requests('added-1', 'bad-2', 'audit-1')  # the previous version of "audit" keeps running
+    workers.await_line('job short')
+    workers.await_line('WORKER-STALLED')
+    Admin(bridge).wait_for_note('queue legacy is unavailable')
+    check_commands(site, bridge.config_path, fault)
+
+    if fault == 'suspend':
+        site.node.resume()
+    site.cluster.mend()
+    await_log(bridge, 'BRIDGE-ROUTE-OPENED', 'route=legacy')
+    site.is_over.set()
+    sending.result()
+    workers.process.stdin.close()
+    send(site.bus, 'legacy', 'legacy-1')
+    send(site.bus, 'legacy-jobs', 'resumed')
+    workers.await_line('job resumed')
+    names = ['payment-1', 'payment-2', 'bad-1', 'bad-2', 'audit-1', 'added-1', 'legacy-1', *(name for name, _ in site.orders)]
+    site.await_requests(*names)
+    await_log(bridge, 'BRIDGE-DEAD-LETTER', 'key=bad-2')
+    assert bridge.drain() == 0
+
+    requests = site.api.requests.items()
+    assert collections.Counter(map(name_of, requests)) == collections.Counter(names)
+    assert [request.path for request in requests if name_of(request) == 'legacy-1'] == ['/new']
+    assert {status for _, status in site.orders} == {202}
+    assert [line for line in workers.lines.items() if line in ('job long', 'job short')] == ['job long', 'job short']
+    assert {name_of(message) for message in site.bus.empty('celadon.dead.audit')} == {'bad-1', 'bad-2'}
+    assert not any(site.bus.empty(queue) for queue in ('celadon.dead.shop', 'celadon.dead.payments', 'jobs.dead'))
+    assert not bridge.lines('TRANSPORT-DOWN')
+
+
+@contextlib.contextmanager
+def busy(bus, queue):
+    lookup = f'amqqueue:get_pid(element(2, rabbit_amqqueue:lookup(rabbit_misc:r(<<"{bus.name}">>, queue, <<"{queue}">>))))'
+    bus.broker.evaluate(f'sys:suspend({lookup})')
+    try:
+        yield
+    finally:
+        bus.broker.evaluate(f'sys:resume({lookup})')
+
+
+def one_route(url, api, path=''):
+    return yaml.dump({'transport': url, 'admin': {'listen': '127.0.0.1:0'},
+                      'routes': [{'name': 'shop', 'from': {'queue': 'orders'}, 'to': {'url': f'{api.url}/{path}'}}]})
+
+
+@pytest.mark.sanitized
+def test_the_only_route_waits_for_its_busy_queue_at_a_start_and_in_a_reload(bus, api, start_bridge):
+    declare(bus, 'orders')
+    running = start_bridge(one_route(bus.url(), api), services=False).ready()
+    with busy(bus, 'orders'):
+        running.reload(one_route(bus.url(), api, 'new'), expect=None)
+        starting = start_bridge(one_route(bus.url(), api), services=False)
+        await_log(running, 'BRIDGE-RELOADED')
+        await_log(starting, 'BRIDGE-ROUTE-WAITS', 'queue "orders" is unavailable')
+        assert Admin(starting).ask('/readyz').status == 503
+        poll(lambda: 'celadon.dead.shop' in Admin(starting).ask('/metrics').text, 'the length of another queue')
+    for bridge in running, starting:
+        await_log(bridge, 'BRIDGE-ROUTE-OPENED')
+    Admin(starting).wait_for_note('unavailable', present=False)
+    assert starting.drain() == 0
+    send(bus, 'orders', 'order-1')
+    assert api.requests.get(0).path == '/new'
+    assert running.drain() == 0
