@@ -3,6 +3,8 @@
  * Configuration errors: one line each, with the file, line and column. */
 #include "bridge/yaml/yaml.h"
 
+#include "base/password.h"
+
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -102,18 +104,23 @@ bridge_quoted bridge_quote_openly(const char *text)
 bridge_quoted bridge_quote(const char *text)
 {
         const char *at = strrchr(text, '@'), *scheme_end = strstr(text, "://");
+        const char *password = cel__find_password(text);
         bridge_quoted quoted = {.text = "\""};
         size_t used = 1;
         bool whole = true;
 
-        if (at && scheme_end && scheme_end < at)
+        if (at && scheme_end && scheme_end < strchr(text, '@') && (!password || scheme_end < password))
                 whole = append_printable(quoted.text, &used, text,
                                          (size_t)(scheme_end - text) + strlen("://"));
         if (at > text) { /* hide credentials; a leading "@" marks a file name */
                 whole = whole && append_printable(quoted.text, &used, "***", 3);
                 text = at;
         }
-        whole = whole && append_printable(quoted.text, &used, text, strlen(text));
+        if (!password)
+                whole = whole && append_printable(quoted.text, &used, text, strlen(text));
+        else if (password > text) /* otherwise the "@" may be a part of the password */
+                whole = whole && append_printable(quoted.text, &used, text, (size_t)(password - text)) &&
+                        append_printable(quoted.text, &used, "***", 3);
         snprintf(quoted.text + used, sizeof(quoted.text) - used, "%s", whole ? "\"" : "...\"");
         return quoted;
 }

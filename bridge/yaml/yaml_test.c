@@ -323,6 +323,11 @@ TEST(a_quoted_text_is_short_printable_and_without_password)
         CHECK_STR(bridge_quote("rabbit://guest:secret@host/").text, "\"rabbit://***@host/\"");
         CHECK_STR(bridge_quote("transport rabbit://u:p@h1,u:se://cret@h2").text,
                   "\"transport rabbit://***@h2\"");
+        CHECK_STR(bridge_quote("amqp://u@h/?password=se&cret").text, "\"amqp://***@h/?password=***\"");
+        CHECK_STR(bridge_quote("Host=h;Pwd =se;cret").text, "\"Host=h;Pwd =***\"");
+        CHECK_STR(bridge_quote("amqp://h/?password=@cret").text, "\"amqp://***\"");
+        CHECK_STR(bridge_quote("password=se://cr@et").text, "\"***\"");
+        CHECK_STR(bridge_quote("u:secret@h,amqp://w@i").text, "\"***@i\"");
         CHECK_STR(bridge_quote("cret@host").text, "\"***@host\"");
         CHECK_STR(bridge_quote_openly("mail=anna@example.org").text, "\"mail=anna@example.org\"");
         CHECK_STR(bridge_quote("0123456789012345678901234567890123456789012345678901234567890").text,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The options behind a URL's question mark. */
+#include "base/password.h"
 #include "wire/url.h"
 
 #include <ctype.h>
@@ -19,6 +20,12 @@ const char *cel__url_get(const cel__url *url, const char *name)
         return NULL;
 }
 
+/* After a wrong separator, a value includes the next options. */
+static const char *hide_password(const char *value)
+{
+        return cel__find_password(value) ? "***" : value;
+}
+
 int cel__url_get_bool(const cel__url *url, const char *name, bool *value, char *error, size_t error_bytes)
 {
         static const char *const words[] = {"false", "true", "0", "1", "off", "on", "no", "yes"};
@@ -31,7 +38,8 @@ int cel__url_get_bool(const cel__url *url, const char *name, bool *value, char *
                         *value = i % 2 == 1;
                         return 1;
                 }
-        snprintf(error, error_bytes, "option %s: \"%.100s\" is neither true nor false", name, text);
+        snprintf(error, error_bytes, "option %s: \"%.100s\" is neither true nor false", name,
+                 hide_password(text));
         return CEL_EINVAL;
 }
 
@@ -49,8 +57,8 @@ int cel__url_get_int(const cel__url *url, const char *name, int64_t min, int64_t
         if (isspace((unsigned char)*text) || end == text || *end != '\0' || errno == ERANGE || number < min ||
             number > max) {
                 snprintf(error, error_bytes,
-                         "option %s: \"%.100s\" is not a number from %" PRId64 " to %" PRId64, name, text,
-                         min, max);
+                         "option %s: \"%.100s\" is not a number from %" PRId64 " to %" PRId64, name,
+                         hide_password(text), min, max);
                 return CEL_EINVAL;
         }
         *value = number;
@@ -88,7 +96,7 @@ int cel__url_get_seconds(const cel__url *url, const char *name, int64_t max_ms, 
         if (read_ms(text, max_ms, value_ms))
                 return 1;
         snprintf(error, error_bytes, "option %s: \"%.100s\" is not a number of seconds from 0 to %g", name,
-                 text, (double)max_ms / 1000);
+                 hide_password(text), (double)max_ms / 1000);
         return CEL_EINVAL;
 }
 
