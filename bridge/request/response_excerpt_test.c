@@ -26,6 +26,17 @@ TEST(an_answer_is_told_on_one_line)
         check_text("", "");
 }
 
+TEST(style_sheets_and_scripts_are_left_out)
+{
+        check_text(
+                "<title>HTTP Status 400</title><style type=\"text/css\">h1 {color:white;}</style><p>no sku</p>",
+                "HTTP Status 400 no sku");
+        check_text("<STYLE>a > b {}</STYLE ><script>if (a < b) go()</script>no sku", "no sku");
+        check_text("<title>400</title><style>truncated {</sty", "400");
+        check_text("<styles>bold</styles>", "bold");
+        check_text("unknown tag <style> in line 1", "unknown tag <style> in line 1");
+}
+
 TEST(bytes_that_are_no_text_are_not_told)
 {
         char told[BRIDGE_ANSWER_TEXT_BYTES];
