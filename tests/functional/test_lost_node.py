@@ -44,7 +44,8 @@ def send(bus, queue, name):
 
 
 def name_of(request):
-    return json.loads(request.body)['id']
+    """`doctor` sends requests without a body."""
+    return json.loads(request.body)['id'] if request.body else ''
 
 
 def await_log(bridge, log_id, text='', start=0):
@@ -102,7 +103,8 @@ class Site:
     def config(self):
         config = yaml.safe_load(documented_config('README.md', self.url, self.api.url))
         payments = {'name': 'payments', 'from': {'binding': {'exchange': 'amq.topic', 'keys': ['payment'], 'queue': 'payments'}},
-                    'to': {'url': self.api.url, 'timeout': '10m'}, 'strict': True, 'order_key': 'json:/account'}
+                    'to': {'url': self.api.url, 'timeout': '10m'}, 'strict': True, 'order': 'key', 'order_key': '{json:/account}',
+                    'delivery_limit': 'none'}
         config['routes'] += [payments, self.route('audit'), self.route('legacy')]
         return config
 
@@ -199,7 +201,7 @@ def test_a_lost_node_stops_only_its_own_queues(site, start_bridge, note, fault):
     await_log(bridge, 'BRIDGE-DEAD-LETTER', 'key=bad-2')
     assert bridge.drain() == 0
 
-    requests = site.api.requests.items()
+    requests = [request for request in site.api.requests.items() if request.body]
     assert collections.Counter(map(name_of, requests)) == collections.Counter(names)
     assert [request.path for request in requests if name_of(request) == 'legacy-1'] == ['/new']
     assert {status for _, status in site.orders} == {202}
