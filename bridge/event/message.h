@@ -47,6 +47,9 @@ typedef struct bridge_message {
 int bridge_message_init(bridge_message *message, const cel_notification *came);
 void bridge_message_fini(bridge_message *message);
 
+/* Does the event lack this field only, or perhaps only, because its body cannot be read? */
+bool bridge_field_is_unreadable(const bridge_field *field, const bridge_event *event);
+
 /* Does this result of a condition mean that the event is unreadable? Then `why` gets the reason, without any value of the event. */
 bool bridge_explain_unreadable(const cel_notification *n, int error, char why[BRIDGE_MESSAGE_WHY_BYTES]);
 

@@ -263,7 +263,8 @@ static int compare_marks(const void *a, const void *b)
 }
 
 int bridge_export_list_read(cel_ctx *ctx, FILE *file, const bridge_config *config,
-                            const bridge_selection *selection, bridge_export_list **ret_list)
+                            const bridge_selection *selection, bridge_left_out *left_out,
+                            bridge_export_list **ret_list)
 {
         bridge_export_list *list = calloc(1, sizeof(*list));
         bridge_export_reader reader = {.file = file};
@@ -275,7 +276,7 @@ int bridge_export_list_read(cel_ctx *ctx, FILE *file, const bridge_config *confi
         list->marks.bytes_max = list->unmatched.bytes_max = SIZE_MAX / 2;
         bridge_export_rewind(&reader);
         while (r >= 0 && (r = bridge_export_read(ctx, &reader, &line)) > 0) {
-                r = bridge_selects(selection, config, &line.letter, &line.sample.message);
+                r = bridge_selects(selection, config, &line.letter, &line.sample.message, left_out);
                 if (r > 0)
                         r = add_line(ctx, list, &line, reader.line);
                 bridge_export_line_fini(&line);

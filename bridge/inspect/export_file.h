@@ -47,11 +47,12 @@ void bridge_export_line_fini(bridge_export_line *line);
 
 typedef struct bridge_export_list bridge_export_list;
 
-/* List the lines that pass the selection. The task needs a large stack.
+/* List the lines that pass bridge_selects(). The task needs a large stack.
  * Owns:   *ret_list is yours.
  * Errors: as bridge_export_read(); the ctx's text names the line. CEL_ECANCELED. */
 int bridge_export_list_read(cel_ctx *ctx, FILE *file, const bridge_config *config,
-                            const bridge_selection *selection, bridge_export_list **ret_list);
+                            const bridge_selection *selection, bridge_left_out *left_out,
+                            bridge_export_list **ret_list);
 bridge_export_list *bridge_export_list_free(bridge_export_list *list);
 
 /* Returns 1 if an unmatched line was exported from this dead letter, and marks that line as matched. Otherwise returns 0.

@@ -4,6 +4,7 @@
 import contextlib
 import json
 import signal
+import subprocess
 
 import pytest
 
@@ -15,6 +16,7 @@ from parts.worker_site import DEAD, QUEUE, RETRY, WorkerSite, publish_with_pika
 pytestmark = pytest.mark.brokers
 
 CHANGED, COUNTED, RESET = 'see the changed key', 'has not reset them', 'has reset the'
+BESIDE_WORKER = 'TTL restarts'
 
 
 def look(bus, queue, *words, url=None):
@@ -76,7 +78,7 @@ def test_after_failed_moves_a_route_sees_the_original_routing_key(bus, api, star
 def test_after_a_reset_beside_a_worker_a_dead_letter_exchange_gets_the_original_key(bus):
     """The key "audit" cannot stay, because the default exchange would also route its copy to the queue with that name."""
     bus.bind_queue(QUEUE, 'shop', ['#'], durable=True, arguments=TYPES['requeued'])
-    for queue, keys in (RETRY, []), ('audit', []), ('expired', ['order.paid']):
+    for queue, keys in (RETRY, []), ('audit', []), ('expired', ['order.paid']), ('by-name', [f'{QUEUE}.#']):
         bus.bind_queue(queue, 'dlx', keys, durable=True)
     bus.set_policy('dlx', f'^{QUEUE}$', {'dead-letter-exchange': 'dlx'})
     for key in 'held', 'order.paid', 'audit', 'order.paid':
@@ -86,12 +88,13 @@ def test_after_a_reset_beside_a_worker_a_dead_letter_exchange_gets_the_original_
         for queue in QUEUE, RETRY:
             worker.basic_consume(queue, callback=lambda message: None)
         errors = [look(bus, QUEUE)[1] for _ in range(9)]
-        assert RESET in errors[-1] and CHANGED in errors[-1]
+        assert RESET in errors[-1] and CHANGED in errors[-1] and all(BESIDE_WORKER in text for text in errors)
         for key in 'order.paid', QUEUE, 'order.paid':
             message = channel.basic_get(QUEUE)
             assert message.delivery_info['routing_key'] == key and 'BCC' not in message.headers
             channel.basic_reject(message.delivery_tag, requeue=False)
         assert len(bus.take('expired', 2)) == 2 and bus.empty('audit') == []
+        assert len(bus.take('by-name', 3)) == 3  # with the documented duplicates
 
 
 @contextlib.contextmanager
@@ -142,6 +145,27 @@ def test_an_interrupted_reset_beside_a_worker_loses_no_event_and_changes_no_key(
     poll(has_every_event, 'every event')
     assert {message.routing_key for message in found} == {'order.paid'}
     assert len(found) - len(bodies) - 2 <= (0 if fault == signal.SIGINT else len(bodies))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('kind, consumed, warns', [('requeued', [QUEUE, RETRY], True), ('requeued', [], False), ('requeued', [QUEUE], False),
+                                                   ('classic', [QUEUE, RETRY], False)])
+def test_a_look_at_a_quorum_queue_beside_its_worker_warns_before_it_consumes(bus, kind, consumed, warns):
+    for queue in QUEUE, RETRY:
+        declare(bus, queue, kind)
+    bus.publish(b'held', b'ready', exchange='shop', key='order.paid')
+    with bus.channel() as worker, AmqpProxy(bus.broker.port) as proxy:
+        worker.basic_qos(0, 1, False)
+        for queue in consumed:
+            worker.basic_consume(queue, callback=lambda message: None)
+        delivery = proxy.at('broker', 'basic.deliver header', hold)
+        command = process.spawn([program(), 'bridge', 'dead-letters', 'list', '--queue', QUEUE, '--url', bus.url(port=proxy.port)],
+                                stderr=subprocess.PIPE, text=True)
+        delivery.happened.wait_for(1)
+        command.kill()
+        errors = command.communicate(timeout=PATIENCE_S)[1]
+        delivery.release()
+    assert (BESIDE_WORKER in errors and 'list_queues' in errors) == warns
 
 
 def test_a_queue_with_a_single_active_consumer_is_not_read(bus):

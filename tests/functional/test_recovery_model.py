@@ -24,7 +24,7 @@ def check_sequences(bus, steps, count=SEQUENCES, concurrency=12, **options):
             try:
                 sequence.check(steps)
             except Exception:
-                return '\n'.join([*sequence.history, traceback.format_exc(limit=-3)])
+                return '\n'.join([*sequence.history, *sequence.describe_state(), traceback.format_exc(limit=-3)])
         return None
 
     first = int(os.environ['CELADON_SEED'])

@@ -15,6 +15,8 @@ import subprocess
 import time
 from collections import Counter, namedtuple
 
+import amqp
+
 from . import process
 from .proxy import AmqpProxy, cut_before, hold
 from .rabbitmq import PASSWORD, USER
@@ -31,6 +33,13 @@ WORDS = {
     'replay': ['replay', '--list'],
     'purge': ['dead-letters', 'purge', '--list', '--yes'],
 }
+STATUS_FILTERS = ['422', '4xx', '500', '5xx', '503', '404']
+MATCHES = {
+    'routing_key ne order.paid': lambda letter: letter.key != 'order.paid',
+    'routing_key eq order.paid': lambda letter: letter.key == 'order.paid',
+    'json:/type ne payment': lambda letter: letter.type == 'view',
+    'json:/refund exists false': lambda letter: letter.type != 'broken',
+}
 
 Result = namedtuple('Result', 'status lines errors arrived was_hit')
 
@@ -45,6 +54,11 @@ class Conditions:
 
 def ids_of(lines):
     return [name for line in lines if (name := line.get('message_id') or line.get('idempotency_key'))]
+
+
+def flags_of(selection):
+    """A selection is one of STATUS_FILTERS or MATCHES, or empty."""
+    return ['--match' if selection in MATCHES else '--status', selection] if selection else []
 
 
 def require_equal(what, found, expected):
@@ -64,12 +78,24 @@ class Sequence(contextlib.ExitStack):
         self.length = int(PREFETCH_MAX * pick([0.1, 0.5, 1, 1.3, 2, 3.5])) + pick([-1, 0, 1])
         self.arrival_gaps = [0.002] if is_slow else pick([[0], [0, 0.002, 0.05]])
         self.node = pick(cluster.nodes[1:]) if cluster else bus.broker
-        shape = {'of_route': pick([True, True, False]), 'priorities': pick([(None,), (None,), (None, 1, 9)]),
+        writer = pick(['route', 'route', 'worker', 'broker'])
+        shape = {'of_route': writer == 'route', 'of_broker': writer == 'broker', 'priorities': pick([(None,), (None,), (None, 1, 9)]),
                  'mean_bytes': 100 if is_slow else int(BYTES_MAX * pick([0.1, 0.9, 3, 10]) / self.length)}
         self.history = [f'seed {seed}: {self.kind}, {self.length} dead letters, {shape}']
         self.queue = self.enter_context(RecoveryQueue(bus, f'model-{seed}', self.kind, leader=cluster and cluster.nodes[1], **shape))
         self.proxy = self.enter_context(AmqpProxy(self.node.port))
         self.folder = pathlib.Path(process.make_folder())
+
+    def describe_state(self):
+        """For the report of a violation."""
+        output = self.folder / 'output'
+        lines = output.read_text().splitlines() if output.exists() else []
+        try:
+            lengths = {name: self.queue.count(name) for name in (self.queue.name, self.queue.source)}
+        except (OSError, amqp.AMQPError) as error:
+            lengths = repr(error)
+        return ['the output of the last command:', *(line[:300] for line in lines),
+                f'ready messages: {lengths}; the model has {len(self.queue.ids)} dead letters']
 
     # --- Running a command ---
 
@@ -133,8 +159,16 @@ class Sequence(contextlib.ExitStack):
 
     # --- The steps ---
 
-    def select(self, ids, status):
-        return [name for name in ids if str(self.queue.letters[name].status).startswith(status.rstrip('x'))]
+    def refill(self):
+        """A publisher confirm does not include RabbitMQ's dead-lettering."""
+        self.queue.publish(self.length - len(self.queue.ids))
+        if self.queue.of_broker:
+            self.queue.wait_until_ready()
+
+    def select(self, ids, selection):
+        if selection in MATCHES:
+            return [name for name in ids if MATCHES[selection](self.queue.letters[name])]
+        return [name for name in ids if str(self.queue.letters[name].status).startswith(selection.rstrip('x'))]
 
     def require_first(self, what, ids, candidates):
         for found, expected in zip(self.queue.by_priority(ids), self.queue.by_priority(candidates)):
@@ -166,11 +200,11 @@ class Sequence(contextlib.ExitStack):
         assert found == [name] or (not found and self.may_miss(result)), found
         self.follow(result)
 
-    def check_selection(self, verb, status, limit, conditions):
+    def check_selection(self, verb, selection, limit, conditions):
         """The command must handle the selected old dead letters in their order, and may handle the first arrivals. Returns its output."""
-        old = self.select(self.queue.ids, status)
+        old = self.select(self.queue.ids, selection)
         rate = '100' if 'SCAN_PASS_MS' in conditions.environment else self.random.choice(['500', '10000'])
-        result = self.run(WORDS[verb] + ['--status', status] * bool(status) + ['--limit', str(limit)] * bool(limit)
+        result = self.run(WORDS[verb] + flags_of(selection) + ['--limit', str(limit)] * bool(limit)
                           + ['--rate', rate] * (verb == 'replay'), conditions)
         ids, totals = ids_of(result.lines), result.lines[-1] if verb in ('replay', 'purge', 'dry run') else {}
         if totals:
@@ -180,7 +214,7 @@ class Sequence(contextlib.ExitStack):
             require_equal('printed', sorted(printed), sorted(ids))
         if verb in ('show', 'export'):
             assert [line.get('message', line)['body'] for line in result.lines] == [self.queue.letters[name].body for name in ids]
-        self.require_first(verb, ids, self.select(self.queue.ids, status))
+        self.require_first(verb, ids, self.select(self.queue.ids, selection))
 
         has_cause = {'no_space': 'TMPDIR' in conditions.environment, 'late': 'SCAN_PASS_MS' in conditions.environment,
                      'returned': self.kind == 'republished' and result.arrived > 0}
@@ -195,9 +229,9 @@ class Sequence(contextlib.ExitStack):
         self.follow(result)
         return result.lines
 
-    def check_file(self, status, conditions):
+    def check_file(self, selection, conditions):
         """The manual's procedure: export, sort, replay the file, and purge the file."""
-        lines = self.check_selection('export', status, None, conditions)[::-1]
+        lines = self.check_selection('export', selection, None, conditions)[::-1]
         path = self.folder / 'export.jsonl'
         path.write_text(''.join(json.dumps(line) + '\n' for line in lines))
         assert self.run(['replay', '--file', path, '--rate', self.random.choice(['500', '10000'])], conditions).status == 0
@@ -211,22 +245,22 @@ class Sequence(contextlib.ExitStack):
     def step(self):
         pick = self.random.choice
         verb = pick([*WORDS, 'replay', 'replay', 'summary'] + ['where', 'file'] * self.queue.of_route)
-        status = pick(['422', '4xx', '500', '5xx', '503', '404'] + ['', ''] * (verb != 'purge'))
+        selection = pick(list(MATCHES) + STATUS_FILTERS * (not self.queue.of_broker) + ['', ''] * (verb != 'purge'))
         conditions = Conditions(pick(self.arrival_gaps))
         if pick([True, False, False]) or not self.queue.ids:  # unread dead letters wait behind requeued dead letters
-            self.queue.publish(self.length - len(self.queue.ids))
+            self.refill()
         if verb == 'summary':
             self.check_summary(conditions)
         elif verb == 'where':
             self.check_where(conditions)
         elif verb == 'file':
-            self.check_file(status, conditions)
+            self.check_file(selection, conditions)
         else:
             conditions.fault = pick(['', '', '', 'SIGINT'])
             if verb == 'replay':
                 conditions.environment = pick([{}, {}, {'TMPDIR': str(self.folder / 'missing')}, {'SCAN_PASS_MS': '300'}])
             limit = None if verb == 'purge' else pick([None, None, None, 1, self.length // 10 + 1, self.length // 2])
-            self.check_selection(verb, status, limit, conditions)
+            self.check_selection(verb, selection, limit, conditions)
 
     # --- The end ---
 
@@ -237,8 +271,9 @@ class Sequence(contextlib.ExitStack):
     def crash_and_audit(self, fault):
         """A crash can duplicate dead letters, and a killed command cannot warn."""
         verb = self.random.choice(['list', 'replay', 'replay', 'purge'])
-        self.queue.publish(self.length - len(self.queue.ids))
-        result = self.run(WORDS[verb] + ['--status', '4xx'] + ['--rate', '500'] * (verb == 'replay'), Conditions(fault=fault))
+        selection = 'routing_key ne order.paid' if self.queue.of_broker else '4xx'
+        self.refill()
+        result = self.run(WORDS[verb] + flags_of(selection) + ['--rate', '500'] * (verb == 'replay'), Conditions(fault=fault))
         if self.loses_node:
             self.cluster.mend()
         purged, replayed, kept = ids_of(result.lines) * (verb == 'purge'), [], []
@@ -251,7 +286,7 @@ class Sequence(contextlib.ExitStack):
             return set(purged + replayed + kept) == set(self.queue.ids)
 
         poll(is_complete, 'every dead letter to be kept, replayed or listed as purged')
-        selected = self.select(self.queue.ids, '4xx')
+        selected = self.select(self.queue.ids, selection)
         assert set(purged + replayed) <= set(selected)
         duplicates = Counter(kept + replayed) - Counter(self.queue.ids)
         assert duplicates.total() <= (DUPLICATES_MAX if result.status != 0 or 'may be duplicated' in result.errors else 0), f'duplicates: {duplicates}'
@@ -261,7 +296,7 @@ class Sequence(contextlib.ExitStack):
 
     def check(self, steps):
         pick = self.random.choice
-        self.queue.publish(self.length)
+        self.refill()
         self.queue.requeue(pick([0, 1] if self.is_slow else [0, 1, 6]))
         for _ in range(steps):
             self.step()

@@ -23,7 +23,10 @@ TYPES = {
 }
 STATUSES = [422] * 12 + [500] * 5 + [503] * 2 + [404]
 
-Letter = namedtuple('Letter', 'status priority body')
+KEYS = ['order.paid', 'order.viewed']
+BODY_TYPES = ['payment', 'view', 'view', 'broken']
+
+Letter = namedtuple('Letter', 'status priority body key type')
 
 
 def small_program():
@@ -44,11 +47,14 @@ def slow_disk(broker):
 
 
 class RecoveryQueue(contextlib.ExitStack):
-    """`ids` has the dead letters that must be in the queue, in their order. A route, or else a worker, has written the dead letters."""
+    """`ids` has the dead letters that must be in the queue, in their order. A route, or else a worker, has written the dead letters.
 
-    def __init__(self, bus, source, kind, *, of_route=True, mean_bytes=100, priorities=(None,), leader=None):
+    With `of_broker`, the dead letters have expired in another queue instead."""
+
+    def __init__(self, bus, source, kind, *, of_route=True, of_broker=False, mean_bytes=100, priorities=(None,), leader=None):
         super().__init__()
         self.source, self.name, self.of_route = source, f'{source}.dead', of_route
+        self.of_broker = of_broker
         self.letters, self.ids = {}, []
         self._mean_bytes, self.priorities = mean_bytes, priorities
         self._random = random.Random(source)
@@ -61,25 +67,46 @@ class RecoveryQueue(contextlib.ExitStack):
         self._channel.queue_declare(source, durable=True, auto_delete=False)
         with connect((leader or bus.broker).port, bus.name) as connection:
             connection.channel().queue_declare(self.name, durable=True, auto_delete=False, arguments=TYPES[kind])
+        if of_broker:
+            self._declare_expiry()
+
+    def _declare_expiry(self):
+        """An event for the exchange `source` expires immediately, and a dead-letter exchange changes its routing key."""
+        expiring = f'{self.source}.expiring'
+        arguments = {'x-message-ttl': 0, 'x-dead-letter-exchange': 'amq.direct', 'x-dead-letter-routing-key': self.name}
+        self._channel.queue_declare(expiring, exclusive=True, arguments=arguments)
+        self._channel.exchange_declare(self.source, 'fanout')
+        self._channel.queue_bind(expiring, self.source)
+        self._channel.queue_bind(self.name, 'amq.direct', self.name)
 
     def _note_confirm(self, tag, multiple):
         self._unconfirmed = {other for other in self._unconfirmed if other > tag or (other < tag and not multiple)}
 
+    def _draw_letter(self):
+        pick = self._random.choice
+        body_type = pick(BODY_TYPES)
+        body = json.dumps({'type': body_type, 'filler': self._random.randbytes(int(self._random.expovariate(2 / self._mean_bytes))).hex()})
+        return Letter(0 if self.of_broker else pick(STATUSES), pick(self.priorities), body[:-1] if body_type == 'broken' else body, pick(KEYS), body_type)
+
+    def _make_headers(self, name, letter):
+        if self.of_broker:
+            return {'own': name}
+        headers = {'own': name, 'x-celadon-reason': 'rejected', 'x-celadon-status': letter.status, 'x-celadon-origin-routing-key': letter.key,
+                   'x-celadon-dead-at': datetime.datetime.now(datetime.timezone.utc).isoformat(timespec='milliseconds').replace('+00:00', 'Z')}
+        if self.of_route:
+            headers |= {'x-celadon-reason': 'http_status', 'x-celadon-route': 'model', 'x-celadon-origin-queue': self.source,
+                        'x-celadon-idempotency-key': name}
+        return headers
+
     def publish(self, count):
         for _ in range(count):
-            name = f'e{len(self.letters)}'
-            filler = self._random.randbytes(int(self._random.expovariate(2 / self._mean_bytes))).hex()
-            letter = Letter(self._random.choice(STATUSES), self._random.choice(self.priorities), json.dumps({'filler': filler}))
-            headers = {'own': name, 'x-celadon-reason': 'rejected', 'x-celadon-status': letter.status,
-                       'x-celadon-dead-at': datetime.datetime.now(datetime.timezone.utc).isoformat(timespec='milliseconds').replace('+00:00', 'Z')}
-            if self.of_route:
-                headers |= {'x-celadon-reason': 'http_status', 'x-celadon-route': 'model', 'x-celadon-origin-queue': self.source,
-                            'x-celadon-idempotency-key': name}
+            name, letter = f'e{len(self.letters)}', self._draw_letter()
+            address = {'exchange': self.source, 'routing_key': letter.key} if self.of_broker else {'routing_key': self.name}
             self.letters[name] = letter
             self.ids.append(name)
             self._unconfirmed.add(len(self.letters))
             self._channel._basic_publish(amqp.Message(letter.body, message_id=name, correlation_id=name, priority=letter.priority, delivery_mode=2,
-                                                      application_headers=headers), routing_key=self.name)
+                                                      application_headers=self._make_headers(name, letter)), **address)
         while self._unconfirmed:
             self._connection.drain_events(timeout=PATIENCE_S)
 
@@ -116,6 +143,7 @@ class RecoveryQueue(contextlib.ExitStack):
             name = message.message_id
             found = message.body, message.properties.get('priority'), message.correlation_id, message.headers['own']
             assert found == (self.letters[name].body, self.letters[name].priority, name, name), f'{name} has changed'
+            assert queue != self.source or message.headers['x-celadon-origin-routing-key'] == self.letters[name].key, f'{name} has lost its key'
         return [message.message_id for message in messages]
 
     def by_priority(self, ids):

@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: Apache-2.0
+"""--match spares unreadable bodies, and agrees with replays and routes on an event's original exchange and routing key."""
+
+import json
+import time
+
+import pytest
+
+from parts import bridge_config, poll, route, run_program
+from parts.recovery_queue import TYPES
+from parts.worker_site import DEAD, QUEUE
+
+pytestmark = pytest.mark.brokers
+
+LIST, PURGE = ['dead-letters', 'list'], ['dead-letters', 'purge', '--yes', '--list']
+OF_ROUTE = {'x-celadon-reason': 'http_status', 'x-celadon-route': 'orders', 'x-celadon-origin-queue': QUEUE}
+
+
+def run(*words):
+    """Returns the printed ids, and standard error."""
+    done = run_program('bridge', *words, '--json')
+    assert done.returncode == 0, done.stderr
+    return [line['message_id'] for line in map(json.loads, done.stdout.splitlines()) if 'message_id' in line], done.stderr
+
+
+def queue_route(url, name='orders', queue=QUEUE, match=None):
+    return route(url, name, match=match, **{'from': {'queue': queue}})
+
+
+def write_config(tmp_path, bus, *routes):
+    path = tmp_path / 'bridge.yaml'
+    path.write_text(bridge_config(bus.url(), *routes))
+    return path
+
+
+# --- Unreadable bodies ---
+
+BODIES = {
+    'view': b'{"event_type": "view"}',
+    'payment': b'{"event_type": "payment"}',
+    'text': b'hello',
+    'tab': b'{"event_type": "payment", "note": "a\tb"}',
+    'latin': b'{"event_type": "payment", "town": "K\xf6ln"}',
+    'twice': json.dumps('{"event_type": "payment"}').encode(),
+    'envelope': json.dumps({'oslo.version': '2.0', 'oslo.message': '{"event_type": "payment"'}).encode(),
+    'gzip': b'\x1f\x8b\x08 truncated',
+}
+
+
+@pytest.fixture
+def config(bus, tmp_path):
+    """A route whose dead letters have BODIES."""
+    bus.bind_queue('celadon.dead.orders', 'shop', [], durable=True)
+    for name, body in BODIES.items():
+        bus.publish(body, exchange='', key='celadon.dead.orders', **OF_ROUTE,
+                    properties={'message_id': name, 'content_encoding': 'gzip' if name == 'gzip' else 'binary'})
+    return write_config(tmp_path, bus, queue_route('http://127.0.0.1:1/'))
+
+
+@pytest.mark.parametrize('conditions, selected, skipped', [
+    (['json:/event_type ne payment'], ['view'], 6),
+    (['json:/event_type eq payment'], ['payment'], 6),
+    (['json:/event_type exists false'], [], 6),
+    (['body exists false'], [], 1),
+    (['message_id eq tab'], ['tab'], 0),
+    (['json:/event_type ne payment', 'message_id in view, tab'], ['view'], 1),
+    (['event_type ne payment'], ['view', 'text'], 5),
+])
+def test_a_purge_spares_and_counts_unreadable_bodies(config, conditions, selected, skipped):
+    purged, errors = run(*PURGE, config, *(f'--match={condition}' for condition in conditions))
+    assert purged == selected
+    assert f'--match has skipped {skipped} message' in errors if skipped else errors == ''
+    assert run(*LIST, config)[0] == [name for name in BODIES if name not in selected]
+
+
+@pytest.mark.long
+def test_replays_and_export_files_skip_unreadable_bodies_too(config, tmp_path):
+    export = tmp_path / 'export.jsonl'
+    export.write_text(run_program('bridge', 'dead-letters', 'export', config).stdout)
+    for words in ['replay', '--dry-run'], ['replay', '--dry-run', '--file', export], [*PURGE, '--file', export]:
+        ids, errors = run(*words, config, '--match', 'json:/event_type ne payment')
+        assert ids == ['view'] and errors.count('--match has skipped 6 messages') == 1
+
+
+# --- RabbitMQ's own dead letters ---
+
+PAID = {'x-celadon-origin-exchange': 'shop', 'x-celadon-origin-routing-key': 'order.paid'}
+STALE = {'x-celadon-origin-exchange': 'other', 'x-celadon-origin-routing-key': 'cart.closed'}
+PAYMENTS = {  # the exchange, the routing key and the headers with which each payment reaches its queue
+    'new': ('shop', 'order.paid', {}),
+    'replayed': ('', QUEUE, PAID | {'x-celadon-origin-worker': QUEUE}),
+    'parked': ('', QUEUE, PAID | {'x-celadon-origin-queue': QUEUE, 'x-celadon-not-before': 0}),
+    'forwarded': ('shop', 'order.paid', STALE | {'x-celadon-origin-worker': 'carts'}),
+    'forwarded-to-itself': ('shop', 'order.paid', STALE | {'x-celadon-origin-worker': QUEUE}),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('kind, exchange, next_queue', [('republished', 'dlx', DEAD), ('requeued', '', DEAD), ('classic', 'dlx', 'delay')])
+def test_filters_replays_and_routes_agree_on_the_original_key(bus, api, start_bridge, kind, exchange, next_queue):
+    bus.bind_queue(DEAD, 'dlx', [DEAD], durable=True, arguments=TYPES[kind])
+    bus.bind_queue('delay', 'dlx', ['delay'], durable=True, arguments={'x-message-ttl': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': DEAD})
+    bus.bind_queue(QUEUE, 'shop', ['#'], durable=True, arguments={'x-dead-letter-exchange': exchange, 'x-dead-letter-routing-key': next_queue})
+    events = PAYMENTS | {'view': ('shop', 'order.viewed', {}), 'direct': ('', QUEUE, {})}
+    for name, (to, key, headers) in events.items():
+        bus.publish(b'{}', exchange=to, key=key, properties={'message_id': name, 'expiration': '0'}, **headers)
+    poll(lambda: bus.queue(DEAD).ready == len(events), 'the dead letters')
+    source = '--queue', DEAD, '--url', bus.url()
+
+    assert run(*LIST, *source, '--match', 'exchange eq shop')[0] == [*PAYMENTS, 'view']
+    assert run(*PURGE, *source, '--match', f'routing_key eq {QUEUE}')[0] == ['direct']
+    assert run(*PURGE, *source, '--match', 'routing_key ne order.paid')[0] == ['view']
+    run('replay', *source, '--match', 'routing_key eq order.paid')
+
+    start_bridge(bridge_config(bus.url(), queue_route(api.url + '/{exchange}/{routing_key}/{message_id}', match=['routing_key glob order.*'])))
+    assert {request.path.partition('/shop/order.paid/')[2] for request in api.requests.wait_for(len(PAYMENTS))} == set(PAYMENTS)
+
+
+# --- Many routes ---
+
+
+@pytest.mark.long
+def test_a_replay_waits_for_returns_only_where_it_has_moved_a_dead_letter(bus, tmp_path):
+    names, returns_s = [f'route-{number}' for number in range(15)], 2
+    bus.bind_queue(QUEUE, 'shop', [], durable=True)
+    for name in names:
+        bus.bind_queue(f'celadon.dead.{name}', 'shop', [name], durable=True)
+        bus.publish(b'{}', exchange='shop', key=name, properties={'message_id': name}, **OF_ROUTE)
+    config = write_config(tmp_path, bus, *(queue_route('http://127.0.0.1:1/', name, name) for name in names))
+    start = time.monotonic()
+    assert run('replay', config, '--list', '--key', names[0])[0] == names[:1]
+    assert returns_s < time.monotonic() - start < returns_s * len(names)
