@@ -891,6 +891,9 @@ TEST(blocked_keys_share_one_note_on_the_api_unless_their_events_are_suspect)
                 CHECK(has_note(&w, now, true, rows[i].text));
                 CHECK(has_note(&w, now, true, "skip CONFIG pay-17") == rows[i].offers_skip);
                 CHECK(!has_note(&w, now, false, "pay-17") && !has_note(&w, now, false, "overdrawn"));
+                w.routes[0].breaker.consecutive_failures = 1; /* an outage may have begun */
+                CHECK_INT(count_notes(&w, now), 1);
+                w.routes[0].breaker.consecutive_failures = 0;
                 w.routes[0].paused = true;
                 CHECK(!has_note(&w, now, true, "block"));
                 w.routes[0].paused = false;

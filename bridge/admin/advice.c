@@ -105,7 +105,8 @@ bool bridge_event_is_suspect(const bridge_delivery *event)
         const bridge_history *history = &event->attempts.history;
 
         return history->blamed > 1 && history->status > 0 && !bridge_status_is_throttle(history->status) &&
-               !is_open(event->route) && !is_unreachable(event->route);
+               event->route->breaker.consecutive_failures == 0 && !is_open(event->route) &&
+               !is_unreachable(event->route);
 }
 
 json_t *bridge_suspect_event_note(bridge_blocked_key key, cel_time now, bool with_details)
@@ -155,7 +156,7 @@ json_t *bridge_api_note(const bridge_route *route, const bridge_stall *stall, ce
         bridge_text_puts(&text, "; ");
         put_blocking_event(&text, *key, now, with_details);
         if (with_details) {
-                bridge_text_puts(&text, "; only if the API is healthy, ");
+                bridge_text_puts(&text, "; only if a healthy API keeps refusing the event, ");
                 if (can_divert(key->first))
                         bridge_text_puts(&text, "\"divert\" the key, or ");
                 put_skip_command(&text, key->first);

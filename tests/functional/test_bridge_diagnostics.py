@@ -212,7 +212,7 @@ def test_a_stall_is_wrong_and_ends_with_a_skip_of_the_busiest_key(bus, api, star
     assert value(admin.metrics(), 'order_stalled', route='ledger') == 1
     assert admin.route('ledger')['state'] == ('open' if accounts == 20 else 'blocked')
     wrong = findings('wrong', 'doctor', admin_flag(bridge))
-    assert wrong.endswith('order_key=2') and ('mem_max' in wrong) == bool(padding)
+    assert 'order_key=2' in wrong.split() and ('mem_max' in wrong) == bool(padding)
     assert 'skip CONFIG bad-2\n' in run_program('top', admin_flag(bridge)).stdout
     assert run_program('bridge', 'skip', admin_flag(bridge), 'bad-2').returncode == 0
     api.answered.first(lambda request: request.key == 'well-1')

@@ -61,7 +61,8 @@ def test_each_incident_of_a_strict_route_pages_in_time_or_never(tmp_path):
             numbers = [sample(before if t < 0 else during, t) for t in range(-history_s, end_s + 1, step_s)]
             inputs.append({'series': name.replace('{', f'{{{job},' if 'instance=' in name else f'{{{job},instance="a",'),
                            'values': ' '.join('stale' if number is None else f'{number:f}' for number in [*numbers, None])})
-        paged = ' or '.join(f'count_over_time(ALERTS{{{job},alertstate="firing",{pages}}}[1h])' for pages in ('severity="critical"', f'alertname=~"{warnings}"'))
+        paged = ' or '.join(f'count_over_time(ALERTS{{{job},alertstate="firing",{pages}}}[1h])'
+                            for pages in ('severity="critical"', f'alertname=~"{warnings}"'))
         if incident.known_until_s:  # Alertmanager does not page again for the same labels
             paged = f'({paged}) unless ALERTS offset {end_s - incident.known_until_s}s'
         checks.append({'expr': f'group by (alertname) ({paged})', 'eval_time': f'{history_s + end_s}s',

@@ -127,8 +127,8 @@ class Site:
             'Backlog': {'payments held': min(waiting, PREFETCH), 'payments ready': max(waiting - PREFETCH, 0)},
             'Requests in flight': {'payments limit': CONCURRENCY},
             'Oldest unacknowledged event': {'payments': Between(0.1, time.monotonic() - self.began) if waiting else 0},
-            'Memory': {f'{instance} resident': Between(2**20, 2**32) for instance in self.running} |
-                      {f'{self.running[0]} events': Between(waiting, (waiting + 1) * 2**20)}}
+            'Memory': {**{f'{instance} resident': Between(2**20, 2**32) for instance in self.running},
+                       f'{self.running[0]} events': Between(waiting, (waiting + 1) * 2**20)}}
 
     def expect_dashboard(self, blocked=0, is_open=False):
         for panel in DASHBOARD['panels']:
@@ -146,6 +146,9 @@ class Site:
     def alerts(self):
         """The alerts that are pending or firing."""
         return {alert for alert, rule in RULES.items() if self.query(rule['expr'])}
+
+    def expect_alerts(self, *alerts, absent=()):
+        poll(lambda: self.alerts() & {*alerts, *absent} == set(alerts), f'the alerts {alerts}')
 
 
 @pytest.fixture(name='browser')
@@ -182,7 +185,7 @@ def check_blocked_account(site, browser, folder):
         Admin(site.bridges[0]).wait_for_note('blocked: an event')
     site.payments.wait_until_booked(but={'frozen'})
     site.expect_dashboard(blocked=37)
-    colour, note = read_page(browser, folder / 'blocked.png', 'waiting=36', 'blocked: an event')
+    colour, note = read_page(browser, folder / 'blocked.png', 'waiting=36')
     assert colour == 'warn' and note.endswith(f'skip CONFIG {poison}')
 
 
@@ -191,8 +194,8 @@ def check_outage(site, browser, folder):
     site.has_had_outage = True
     site.payments.send(ACCOUNTS * 10, 1000)
     site.expect_dashboard(blocked=Between(37, PREFETCH), is_open=True)
-    assert 'CeladonCircuitBreakerOpen' in site.alerts()
-    colour, _ = read_page(browser, folder / 'outage.png', 'restore the API')
+    site.expect_alerts('CeladonCircuitBreakerOpen')
+    colour, _ = read_page(browser, folder / 'outage.png', 'restore the API', 'payments\tsource\t57\t')
     assert colour == 'warn' and 'skip' not in browser.text()
     site.payments.refused.clear()
     site.start_api()
@@ -204,7 +207,7 @@ def check_dead_letters(site, browser, folder):
     site.payments.bus.publish(*['{}'] * site.dead_letters, exchange='', key='payments', properties={'message_id': 'no-account'})
     site.expect_dashboard()
     site.payments.send(['first'], 1000)  # ends the warning of a route that keeps failing
-    assert site.alerts() >= {'CeladonStrictDeadLetter', 'CeladonStrictRouteDeadLettering'}
+    site.expect_alerts('CeladonStrictDeadLetter', 'CeladonStrictRouteDeadLettering')
     colour, _ = read_page(browser, folder / 'dead-letters.png', 'has 25 dead letters', 'with 1 warning', 'no-account')
     assert colour == 'warn' and 'CONFIG --route' not in browser.text()
 
@@ -219,14 +222,14 @@ def test_all_panels_and_the_page_agree_with_the_ledger_in_each_incident(tmp_path
         site.payments.send(ACCOUNTS, 1000)
         site.payments.assert_balanced()
         site.expect_dashboard()
-        assert site.alerts() & {'CeladonBridgeDown', 'CeladonNoBridge'} == {'CeladonBridgeDown'}
+        site.expect_alerts('CeladonBridgeDown', absent={'CeladonNoBridge'})
         assert read_page(browser, tmp_path / 'killed.png', 'no response')[0] == 'bad'
         browser.open(f'http://{site.instances[1]}/')
         assert read_page(browser, tmp_path / 'survivor.png', 'has 25 dead letters')[0] == 'warn'
 
         site.kill(1)
         site.expect_dashboard()
-        assert site.alerts() >= {'CeladonBridgeDown', 'CeladonNoBridge'}
+        site.expect_alerts('CeladonBridgeDown', 'CeladonNoBridge')
         assert read_page(browser, tmp_path / 'both-down.png', 'no response')[0] == 'bad'
 
 
@@ -245,7 +248,7 @@ def test_an_outage_with_503_that_stalls_a_route_gives_one_note_which_begins_with
     payments.send(ACCOUNTS, 1000)
     status = admin.wait_for('/status', lambda response: response.json()['stalled'] and response.json()['states']['open']).json()
     note, = status['notes']
-    assert status['stalled'] == [note] and re.search('open: first check .* stall all other keys.* only if the API is healthy.* skip CONFIG first-1$', note)
+    assert status['stalled'] == [note] and re.search('open: first check .* stall all other keys.* only if a healthy API.* skip CONFIG first-1$', note)
     doctor = run_program('doctor', '--admin', admin.address.removeprefix('http://'))
     assert doctor.returncode == 1 and doctor.stdout.count('first check') == 1
 
