@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Draws the saved results as one SVG picture, with a panel of bars for each row of the bridge and worker tables."""
+"""Draws the saved results as one SVG picture, with a panel of bars for each row of the bridge table, and for the worker's main rows."""
 import html
 import statistics
 from collections.abc import Iterator
@@ -11,8 +11,9 @@ from comparison.results import Rounds, Saved, column
 
 MARGIN, LINE, PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH = 20, 18, 400, 95, 240
 OUR_COLOUR, RIVAL_COLOUR, INK = '#3f9478', '#b9c0c7', '#1f2328'
+WORKER_ROWS = {row: workers.ROWS[row] for row in ('defaults', 'defaults-bad', 'fail-0', 'handler-10ms')}
 SIDES: list[tuple[str, str, dict[str, Any]]] = [('Bridge: CPU µs per event (less is better)', 'cpu_us', bridges.ROWS),
-                                                ('Worker: events per second (more is better)', 'rate', workers.ROWS)]
+                                                ('Worker: events per second (more is better)', 'rate', WORKER_ROWS)]
 
 
 def draw_text(x: float, y: float, text: str, style: str = '') -> str:

@@ -6,7 +6,8 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterable
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple, Optional
 
 import amqp
 
@@ -23,30 +24,46 @@ WORKERS = ASYNC, AIO_PIKA, FASTSTREAM, DEF, DRAMATIQ, CELERY = 'worker-async', '
 COMPARED_WITH = {GO: BRIDGE, CAMEL: BRIDGE, AIO_PIKA: ASYNC, FASTSTREAM: ASYNC, DRAMATIQ: DEF, CELERY: DEF}  # by rival
 NEED_DELAY_QUEUE = GO, CAMEL, AIO_PIKA, FASTSTREAM
 OUTBOUND, INBOUND = 'outbound', 'inbound'
-HANDLERS, WORKER_PREFETCH = 4, 16
+BASES = {'base-async': ASYNC, 'base-def': DEF}  # the workers of another build
 GOGC = os.environ.get('GOGC', '400')
 DATA = json.dumps(PAYLOADS['1kB'])
+
+
+class Settings(NamedTuple):
+    """The settings of all workers in a row."""
+    handlers: int = 4
+    prefetch: Optional[int] = 16  # of Celadon; None: its default
+    rival_prefetch: int = 16
+    adds_retries: bool = True  # false: aio-pika and FastStream, which have no retries of their own, dead-letter a failed event
 
 
 class Contender(contextlib.ExitStack):
     """`direction` and `concurrency` apply only to a bridge. `port` is the API's for an outbound bridge, and otherwise the bridge's."""
 
-    def __init__(self, broker: Any, name: str, retry_s: int = 1, direction: str = OUTBOUND, concurrency: int = 16) -> None:
+    def __init__(self, broker: Any, name: str, retry_s: int = 1, direction: str = OUTBOUND, concurrency: int = 16, settings: Settings = Settings(),
+                 build: Path = BUILD) -> None:
         super().__init__()
+        self.settings, self.build = settings, build
         self.name, self.direction, self.concurrency = name, direction, concurrency
         self.port, self.published = process.free_port(), 0
         self.ledger = Ledger(os.path.join(process.make_folder(in_memory=True), 'ledger'))
         self.vhost = self.enter_context(new_vhost(broker, QUORUM, [] if name in (DRAMATIQ, CELERY) else [QUEUE]))
         self.vhost.set_default_queue_type('quorum')
         self.channel = self.enter_context(self.vhost.channel())
-        if name in NEED_DELAY_QUEUE and direction == OUTBOUND:
+        if name in NEED_DELAY_QUEUE and not settings.adds_retries:
+            self.channel.queue_declare('dead', durable=True, auto_delete=False, arguments=QUORUM)
+            self._route_dead_letters(QUEUE, 'dead')
+        elif name in NEED_DELAY_QUEUE and direction == OUTBOUND:
             self._add_delay_queue(retry_s)
 
     def _add_delay_queue(self, seconds: int) -> None:
         self.channel.queue_declare('delay', durable=True, auto_delete=False, arguments={**QUORUM, 'x-message-ttl': 1000 * seconds})
-        for source, target in (QUEUE, 'delay'), ('delay', QUEUE):
-            self.vhost.set_policy(source, f'^{source}$', {'dead-letter-exchange': '', 'dead-letter-routing-key': target,
-                                                          'dead-letter-strategy': 'at-least-once', 'overflow': 'reject-publish'})
+        self._route_dead_letters(QUEUE, 'delay')
+        self._route_dead_letters('delay', QUEUE)
+
+    def _route_dead_letters(self, source: str, target: str) -> None:
+        self.vhost.set_policy(source, f'^{source}$', {'dead-letter-exchange': '', 'dead-letter-routing-key': target,
+                                                      'dead-letter-strategy': 'at-least-once', 'overflow': 'reject-publish'})
 
     def _start_bridge(self) -> Program:
         if self.name == BRIDGE and self.direction == INBOUND:
@@ -60,12 +77,14 @@ class Contender(contextlib.ExitStack):
         return program
 
     def _start_worker(self) -> Program:
-        url, packages = (amqp_url(self.vhost), PYTHON_PACKAGES) if self.name in COMPARED_WITH else (self.vhost.url(), BUILD / 'python')
-        settings = {'name': self.name, 'url': url, 'queue': QUEUE, 'ledger': self.ledger.path, 'handlers': HANDLERS, 'prefetch': WORKER_PREFETCH}
-        variables = [f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}', f'dramatiq_queue_prefetch={WORKER_PREFETCH}']
+        url, packages = (amqp_url(self.vhost), PYTHON_PACKAGES) if self.name in COMPARED_WITH else (self.vhost.url(), self.build / 'python')
+        prefetch = self.settings.rival_prefetch if self.name in COMPARED_WITH else self.settings.prefetch
+        settings = {**self.settings._asdict(), 'prefetch': prefetch, 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE,
+                    'ledger': self.ledger.path}
+        variables = [f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}', f'dramatiq_queue_prefetch={prefetch}']
         module = ['comparison.worker_programs']
         if self.name == DRAMATIQ:
-            module = ['dramatiq', 'comparison.worker_programs:set_up_dramatiq', '--processes=1', f'--threads={HANDLERS}']
+            module = ['dramatiq', 'comparison.worker_programs:set_up_dramatiq', '--processes=1', f'--threads={self.settings.handlers}']
         return Program(self.name, ['env', *variables, sys.executable, '-S', '-m', *module])  # -S hides the system's packages
 
     def start(self) -> None:

@@ -9,7 +9,7 @@ from shapes import SMALL_ORDER
 from traffic import print_header, print_row, spread
 
 from comparison import bridges, faults, workers
-from comparison.contenders import ASYNC, BRIDGES, COMPARED_WITH, DEF, WORKERS
+from comparison.contenders import ASYNC, BASES, BRIDGES, COMPARED_WITH, DEF, WORKERS
 from comparison.results import Rounds, Saved, column
 
 RELATIONS = {'≤': operator.le, '<': operator.lt, '≥': operator.ge, '>': operator.gt}
@@ -32,6 +32,8 @@ def list_goals(row: str, rounds: Rounds) -> Iterator[Goal]:
         relation, limit = ('≤', 0.5) if bridges.ROWS[row].kind == SMALL_ORDER else ('<', 1)
         yield from (Goal(COMPARED_WITH[rival], rival, 'cpu_us', relation, limit) for rival in rivals)
         yield from (Goal(COMPARED_WITH[rival], rival, 'memory_mib', '≤', 0.5) for rival in rivals)
+    elif row == 'base':
+        yield from (Goal(ours, base, 'cpu_us', '≤', 1) for base, ours in BASES.items() if base in rounds)
     elif not workers.ROWS[row].handler_s:
         yield from (Goal(COMPARED_WITH[rival], rival, 'rate', '>', 1) for rival in rivals)
     elif rivals:
@@ -63,7 +65,8 @@ def print_speed(rows: dict[str, Any], results: dict[str, Saved]) -> None:
     print_header('Load', 'Program', 'Events/s', "Celadon's rate ÷ this rate", 'CPU time per event (µs)', 'Peak memory (MiB)')
     for row, saved in results.items():
         for position, (name, rounds) in enumerate(saved.rounds.items()):
-            ratio = spread(divide(saved.rounds, COMPARED_WITH[name], name, 'rate'), 2) if COMPARED_WITH.get(name) in saved.rounds else ''
+            ours = (COMPARED_WITH | BASES).get(name, '')
+            ratio = spread(divide(saved.rounds, ours, name, 'rate'), 2) if ours in saved.rounds else ''
             print_row('' if position else rows[row].title, name, spread(column(rounds, 'rate')), ratio, spread(column(rounds, 'cpu_us')),
                       f'{statistics.median(column(rounds, "memory_mib")):.0f}')
     duplicates = sum(figures['duplicates'] for saved in results.values() for rounds in saved.rounds.values() for figures in rounds)

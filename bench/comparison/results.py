@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Optional
 
 from programs import rotated
 
@@ -31,6 +31,7 @@ class Run(NamedTuple):
     rounds: int
     seconds: float
     is_smoke: bool
+    base: Optional[Path]  # the build directory for the row `base`
     load_before: float = os.getloadavg()[0]
 
     def select(self, names: Sequence[str]) -> list[str]:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The workers. Dramatiq's command imports this module, so the settings are JSON in the variable CELADON_BENCH_WORKER.
 
-Each worker parses the event, acknowledges the event after its handler, and retries a failed event without a limit."""
+Each worker parses the event, acknowledges the event after its handler, and keeps a failed event."""
 import asyncio
 import json
 import logging
@@ -30,7 +30,8 @@ async def run_celadon() -> None:
         LEDGER.handle_in_thread(event.payload)
 
     handle = handle_in_loop if SETTINGS.name == 'worker-async' else handle_in_thread
-    async with celadon.aio.connect(f'{SETTINGS.url}?rabbit_qos_prefetch_count={SETTINGS.prefetch}') as bus:
+    query = f'?rabbit_qos_prefetch_count={SETTINGS.prefetch}' if SETTINGS.prefetch else ''
+    async with celadon.aio.connect(SETTINGS.url + query) as bus:
         async with bus.worker(handle, queue=SETTINGS.queue, concurrency=SETTINGS.handlers):
             await celadon.aio.stopped()
 
@@ -44,8 +45,8 @@ async def run_aio_pika() -> None:
         try:  # message.process() needs more CPU time
             async with slots:
                 await LEDGER.handle_in_loop(json.loads(message.body))
-        except Exception:
-            logging.exception('the event is retried later')
+        except Exception as error:
+            logging.error('the event has failed: %r', error, exc_info=SETTINGS.adds_retries)
             await message.reject()
         else:
             await message.ack()

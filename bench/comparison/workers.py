@@ -1,34 +1,46 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures the rows of the worker table."""
 import contextlib
+import itertools
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from comparison.contenders import WORKERS, Contender
+from programs import BUILD
+
+from comparison.contenders import AIO_PIKA, ASYNC, BASES, DEF, FASTSTREAM, WORKERS, Contender, Settings
+from comparison.ledger import ALWAYS
 from comparison.results import Figures, Run
 
 BATCH, REFILL_S = 100, 0.01
 LAST_RETRY_S = 300
+DEFAULTS = Settings(prefetch=None, rival_prefetch=256, adds_retries=False)
 
 
 class Row(NamedTuple):
     title: str
-    fail_percent: int = 0  # of the events; only their first attempt fails
+    fail_percent: int = 0  # of the events
     handler_s: float = 0
     warm_up_s: float = 0.5
     backlog: int = 500  # the least number of events that wait for their first attempt
+    failures: int = 1  # the failing attempts of a failing event
+    settings: Settings = Settings()
+    names: Sequence[str] = WORKERS
 
 
-# The rows share their processes. The failures come last, so that their effects on a process do not count for other rows.
-ROWS = {'fail-0': Row('no failures'),
-        'handler-10ms': Row('a handler of 10 ms', handler_s=0.01, backlog=100),
-        'fail-10': Row('10 % failures', 10, warm_up_s=2),  # the retries must have begun
-        'fail-50': Row('50 % failures', 50, warm_up_s=3, backlog=200)}
+# Adjacent rows with the same settings share their processes. The failures come last, so that their effects on a process do not count for other rows.
+ROWS = {'base': Row('beside another version', names=(ASYNC, DEF, *BASES)),
+        'defaults': Row('defaults, no failures', settings=DEFAULTS),
+        'defaults-bad': Row('defaults, 10 % always fail', 10, warm_up_s=1.5, failures=ALWAYS, settings=DEFAULTS),
+        'handlers-100': Row('100 handlers of 50 ms', handler_s=0.05, settings=Settings(100, 200, 200), names=(ASYNC, AIO_PIKA, FASTSTREAM)),
+        'fail-0': Row('prefetch 16, no failures'),
+        'handler-10ms': Row('prefetch 16, handlers of 10 ms', handler_s=0.01, backlog=100),
+        'fail-10': Row('prefetch 16, 10 % fail once', 10, warm_up_s=2),  # the retries must have begun
+        'fail-50': Row('prefetch 16, 50 % fail once', 50, warm_up_s=3, backlog=200)}
 
 
 def feed(contender: Contender, row: Row, seconds: float) -> None:
-    failures = [int(number * row.fail_percent % 100 < row.fail_percent) for number in range(BATCH)]
+    failures = [row.failures if number * row.fail_percent % 100 < row.fail_percent else 0 for number in range(BATCH)]
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         if contender.published < row.backlog or contender.ledger.was_attempted(contender.published - row.backlog):
@@ -45,16 +57,36 @@ def measure(contender: Contender, row: Row, seconds: float) -> Figures:
     numbers, ended = range(first, contender.published), time.monotonic()
     contender.program.check_running()
     figures = contender.figures(cpu_us, ledger.count_handled(numbers) - handled, ended - begun)
-    if not contender.wait_handled(numbers, LAST_RETRY_S):
-        raise RuntimeError(f'{contender.name} has handled only {ledger.count_handled(numbers)} of {len(numbers)} events, {LAST_RETRY_S} s after its round')
+    good = len(numbers) * (100 - row.fail_percent) // 100 if row.failures == ALWAYS else len(numbers)
+    if not contender.wait(lambda: ledger.count_handled(numbers) == good, LAST_RETRY_S):
+        raise RuntimeError(f'{contender.name} has handled only {ledger.count_handled(numbers)} of {good} events, {LAST_RETRY_S} s after its round')
     return {**figures, 'duplicates': ledger.count_duplicates(numbers), 'drain_s': time.monotonic() - ended}
 
 
-def compare(run: Run, rows: Sequence[str]) -> None:
+@contextlib.contextmanager
+def start(run: Run, name: str, settings: Settings) -> Iterator[Contender]:
+    with Contender(run.broker, name, settings=settings, build=run.base.resolve() if run.base and name in BASES else BUILD) as contender:
+        contender.start()
+        contender.wait_handled(contender.publish([0] * BATCH))
+        yield contender
+
+
+def compare_with_settings(run: Run, rows: Sequence[str], settings: Settings) -> None:
+    def measure_round(name: str, row: Row) -> Figures:
+        if name not in contenders:
+            contenders[name] = stack.enter_context(start(run, name, settings))
+        figures = measure(contenders[name], row, run.seconds)
+        if row.failures == ALWAYS:  # the endless retries would slow the next contender down
+            contenders.pop(name).close()
+        return figures
+
+    contenders: dict[str, Contender] = {}
     with contextlib.ExitStack() as stack:
-        contenders = {name: stack.enter_context(Contender(run.broker, name)) for name in run.select(WORKERS)}
-        for contender in contenders.values():
-            contender.start()
-            contender.wait_handled(contender.publish([0] * BATCH))
         for row in rows:
-            run.compare(row, list(contenders), lambda name: measure(contenders[name], ROWS[row], run.seconds))
+            names = [name for name in ROWS[row].names if BASES.get(name, name) in run.names]
+            run.compare(row, names, lambda name: measure_round(name, ROWS[row]))
+
+
+def compare(run: Run, rows: Sequence[str]) -> None:
+    for settings, group in itertools.groupby((row for row in rows if run.base or row != 'base'), lambda row: ROWS[row].settings):
+        compare_with_settings(run, list(group), settings)
