@@ -13,6 +13,7 @@
 const goal_text goal_texts[GOALS] = {
         [GOAL_GOOD_DEAD] = {"good-dead", "good events dead-lettered", false},
         [GOAL_DELAY] = {"delay", "s p99 delay", false},
+        [GOAL_TAIL] = {"tail", "ms p99.9 delay", false},
         [GOAL_MOST_FAIL] = {"most-fail", "s p50 or p99 delay", false},
         [GOAL_BEHIND_RUN] = {"behind-run", "s delay behind the poison messages", false},
         [GOAL_FINISH] = {"finish", "s after the ideal sender", false},
@@ -111,7 +112,7 @@ static const stream *find_flood(const scenario *s)
 
 /* Which good events a delay is taken from. */
 typedef struct sample {
-        unsigned percentile;
+        double percentile;
         int64_t from_ms; /* those that are published then or later */
         bool other_tenants;
 } sample;
@@ -133,7 +134,7 @@ static int64_t delay_ms(const history *h, sample of)
                     !(of.other_tenants && is_noisy(h->scenario, e->tenant)))
                         all[n++] = e->delivered_ms == NEVER ? NEVER : e->delivered_ms - e->published_ms;
         qsort(all, n, sizeof(*all), compare_ms);
-        int64_t ms = n > 0 ? all[(n - 1) * of.percentile / 100] : 0;
+        int64_t ms = n > 0 ? all[(size_t)((double)(n - 1) * of.percentile / 100)] : 0;
 
         free(all);
         return ms;
@@ -186,6 +187,13 @@ static void judge_delay(const trial *t)
             poison_share(t->scenario) <= 0.5)
                 add_score(t, GOAL_DELAY, seconds(delay_ms(t->history, of)),
                           seconds(plain_delay_ms(t->scenario, of)) + 10);
+}
+
+static void judge_tail(const trial *t)
+{
+        if (t->scenario->tail_ms_max > 0)
+                add_score(t, GOAL_TAIL, (double)delay_ms(t->history, (sample){.percentile = 99.9}),
+                          (double)t->scenario->tail_ms_max);
 }
 
 static bool is_backend_failure(int status)
@@ -726,6 +734,7 @@ void judge(const history *h, const history *ideal, score ret_scores[GOALS])
                 return;
         }
         judge_delay(&t);
+        judge_tail(&t);
         judge_most_fail(&t);
         judge_run(&t);
         judge_tenants(&t);

@@ -9,6 +9,7 @@
 typedef enum goal {
         GOAL_GOOD_DEAD,
         GOAL_DELAY,
+        GOAL_TAIL,
         GOAL_MOST_FAIL,
         GOAL_BEHIND_RUN,
         GOAL_FINISH,

@@ -106,12 +106,16 @@ static void add_random_failures(const table *t)
                 }
 }
 
-/* Routes without settings, whose API returns 500 for some requests. */
+/* Routes with the default retries, whose API returns 500 for some requests. */
 static void add_occasional_failures(const table *t)
 {
         scenario s = {.streams = {at_once(20000, 0)}, .latency_ms = 2, .flakiness = {500, 0.05}};
 
         add(t, s, "occasional-backlog-5%%");
+        s.streams[0] = steady(1000, 10 * SECOND, 0);
+        s.settings = (settings){.concurrency = 64, .ordered = true};
+        s.tail_ms_max = 300;
+        add(t, s, "order-tail");
         s = (scenario){.streams = {at_once(3000, 0)},
                        .latency_ms = 2,
                        .limit = {500, .per_s = 200, .is_smooth = true}};

@@ -120,6 +120,8 @@ typedef struct scenario {
         settings settings;
         const char *more_keys; /* borrowed; YAML lines for the route */
 
+        int64_t tail_ms_max; /* the goal for the p99.9 delay; 0: none */
+
         bool brief;       /* end the run without waiting for the poison messages to be dead-lettered */
         int64_t until_ms; /* end the run then at the latest */
 } scenario;
