@@ -8,6 +8,7 @@ import kombu
 import pytest
 
 from parts import bridge_config, route
+from parts.proxy import AmqpProxy, internal_error
 
 ASK = {'name': 'ask', 'from': {'http': '/prices'}, 'to': {'queue': 'prices', 'reply': True}}
 
@@ -51,6 +52,16 @@ def test_the_key_of_an_http_client_correlates_no_reply(bus, ask):
         reply(bus, call, b'{"for": "another client with that key"}', 'message_id')
         reply(bus, call, b'{"for": "this client"}', 'correlation_id')
         assert response.result()[:2] == (200, {'for': 'this client'})
+
+
+def test_an_internal_error_without_a_reason_points_to_the_brokers_log(bus, api, start_bridge):
+    """RabbitMQ 4.3 sends this error instead of an AMQP 1.0 message with a UUID in an application property."""
+    declare(bus, 'orders')
+    with AmqpProxy(bus.broker.port) as proxy:
+        proxy.at('broker', 'basic.deliver', internal_error)
+        bridge = start_bridge(bridge_config(bus.url(port=proxy.port), route(api.url, match=None, **{'from': {'queue': 'orders'}})))
+        bus.publish(b'{}', exchange='', key='orders')
+        assert "INTERNAL_ERROR; RabbitMQ's log" in bridge.wait_log('TRANSPORT-DOWN').text
 
 
 @pytest.mark.parametrize('content_type, body, coding', [('application/xml', b'<order id="17"/>', 'deflate'), ('application/x-yaml', b'id: 17\n', 'deflate'),

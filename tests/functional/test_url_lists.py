@@ -31,7 +31,8 @@ def test_each_command_names_the_right_form_and_no_password(tmp_path, spelling):
 
 
 @pytest.mark.brokers
-@pytest.mark.parametrize('spelling', ['{url},other:secret-word@{address}/', '{url};username=shop;password=secret-word', '{url}amqp://other:secret-word@{address}/',
+@pytest.mark.parametrize('spelling', ['{url},other:secret-word@{address}/', '{url};username=shop;password=secret-word',
+                                      '{url}amqp://other:secret-word@{address}/',
                                       '{url}?password=secret-word', '{url}?ssl=false;password=secret-word', '{url}?password=a@secret-word',
                                       'amqp://{address};password=secret-word', 'shop:secret-word@{address},{url}', 'host={address};Password=secret-word'])
 def test_doctor_shows_no_misplaced_password(bus, tmp_path, spelling):
