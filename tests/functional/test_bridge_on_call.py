@@ -245,6 +245,8 @@ def test_an_outage_with_503_that_stalls_a_route_gives_one_note_which_begins_with
     admin, payments = Admin(start_bridge(yaml.safe_dump(config), services=False).ready()), Payments(bus)
     payments.send(['first'] * 37, 1000)
     admin.wait_for_note('blocked: first check whether the API is down')
+    admin.wait_for('/routes/payments', lambda response: response.json()['blocked_events'] == 37)
+    assert len(admin.ask('/status').json()['notes']) == 1
     payments.send(ACCOUNTS, 1000)
     status = admin.wait_for('/status', lambda response: response.json()['stalled'] and response.json()['states']['open']).json()
     note, = status['notes']
