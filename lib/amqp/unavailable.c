@@ -251,7 +251,8 @@ int unavailable_on_method(cel__amqp_channel *probe, amqp_method_number_t id, con
                 return send_on_probe(probe, AMQP_QUEUE_DECLARE_METHOD, &declare,
                                      AMQP_QUEUE_DECLARE_OK_METHOD);
         }
-        record_enter(probe->amqp, record, RECORD_REPLIED);
+        if (id != AMQP_BASIC_CANCEL_OK_METHOD) /* that reply can also mean that the queue's node is gone */
+                record_enter(probe->amqp, record, RECORD_REPLIED);
         return send_on_probe(probe, AMQP_CHANNEL_CLOSE_METHOD, &(amqp_channel_close_t){.reply_code = 200},
                              AMQP_CHANNEL_CLOSE_OK_METHOD);
 }

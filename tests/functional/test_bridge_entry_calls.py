@@ -25,7 +25,7 @@ from parts.waiting import PATIENCE_S, poll
 ROOT = pathlib.Path(__file__).parents[2]
 ASK = {'name': 'ask', 'from': {'http': '/prices'}, 'to': {'queue': 'prices', 'reply': True}}
 ANSWER = {'from': {'queue': 'prices', 'reply': True}, 'match': None, 'name': 'answer'}
-IDLE_CONSUMER_CHECK_S, DECLARATION_S_MAX = 10, 30
+OUTAGE_S, DECLARATION_S_MAX = 11, 30
 
 
 class Replier:
@@ -342,7 +342,7 @@ def test_a_waiting_call_keeps_its_reply_queue_through_a_long_outage(restartable_
         connection.request('POST', '/prices', b'{}')
         request, = bus.take('prices', 1)
         restartable_broker.stop()
-        time.sleep(IDLE_CONSUMER_CHECK_S + 1)
+        time.sleep(OUTAGE_S)
         restartable_broker.start()
         bus.publish(b'1', exchange='', key=request.properties['reply_to'], properties={'correlation_id': request.properties['correlation_id']})
         assert connection.getresponse().read() == b'1'

@@ -208,7 +208,8 @@ def test_a_lost_node_stops_only_its_own_queues(site, start_bridge, note, fault):
     assert [line for line in workers.lines.items() if line in ('job long', 'job short')] == ['job long', 'job short']
     assert {name_of(message) for message in site.bus.empty('celadon.dead.audit')} == {'bad-1', 'bad-2'}
     assert not any(site.bus.empty(queue) for queue in ('celadon.dead.shop', 'celadon.dead.payments', 'jobs.dead'))
-    assert not bridge.lines('TRANSPORT-DOWN')
+    # A frozen dead-letter queue confirms nothing, so the publishing connection may fail over.
+    assert not [line for line in bridge.lines('TRANSPORT-DOWN') if fault != 'suspend' or ':consume:' in line.text]
 
 
 @contextlib.contextmanager

@@ -263,6 +263,30 @@ WORLD_TEST(cancelling_the_consumer_of_a_busy_queue_keeps_the_connection_and_the_
         finish_job(ctx, other);
 }
 
+WORLD_TEST(a_frozen_nodes_queue_stays_unavailable_after_a_late_reply_to_basic_cancel)
+{
+        cel__transport_limit_queue_wait(site.bus, CEL__QUEUE_WAIT_MS);
+        job other = begin_job(ctx, &healthy);
+
+        for (int64_t reply_ms = SECONDS(10); reply_ms <= SECONDS(30); reply_ms += SECONDS(20)) {
+                cel_consumer *consumer = consume(ctx, &lost);
+
+                silence("lost", BROKER_QUEUE_BUSY);
+                CHECK_INT(inspect(ctx, "lost"), CEL_EAGAIN);
+                spawn(ctx, change_later,
+                      &(change){.after_ms = reply_ms, .pattern = "lost", .how = BROKER_NODE_CRASHED});
+                CHECK_INT(cel_consumer_close(ctx, consumer), 0);
+                while (elapsed_ms() < SECONDS(120)) {
+                        CHECK(cel__transport_is_unavailable(site.bus, "lost"));
+                        CHECK_INT(inspect(ctx, "lost"), CEL_EAGAIN);
+                        cel_sleep_ms(ctx, SECONDS(1));
+                }
+                silence(NULL, 0);
+                cel_sleep_ms(ctx, SECONDS(1));
+        }
+        finish_job(ctx, other);
+}
+
 /* --- Callers that wait ------------------------------------------------------------------------ */
 
 static void send_notification(cel_ctx *ctx)
