@@ -15,8 +15,6 @@
 enum {
         OTHERS_MS_MAX = 2000,
 
-        UNAVAILABLE_PAUSE_MS = 1000,
-
         /* A link can serve 500 routes with two queues each: see backlog_queue.c. */
         LINK_QUEUES_MAX = 1000,
 };
@@ -205,9 +203,7 @@ int bridge_broker_ready(cel_ctx *ctx, bridge_broker *broker, const bridge_park_c
         if (r >= 0 && !broker->has_ladder) {
                 broker->has_ladder = true; /* set first, so that concurrent callers do not declare the
                                             * queues too */
-                do                         /* all routes need the delay queues */
-                        r = bridge_park_declare(ctx, broker->transport, park);
-                while (r == CEL_EAGAIN && (r = cel_sleep_ms(ctx, UNAVAILABLE_PAUSE_MS)) >= 0);
+                r = bridge_park_declare(ctx, broker->transport, park);
                 if (r == CEL_ENOTFOUND && park->is_predeclared) /* only the events that need the queue wait */
                         r = 0;
                 broker->has_ladder = r >= 0;

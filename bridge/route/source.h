@@ -52,6 +52,7 @@ uint64_t bridge_source_copies(const bridge_source *source);
 
 /* Does each broker send messages, on a connection that is up? Also while it is paused. */
 bool bridge_source_consumes(const bridge_source *source);
+bool bridge_inlet_consumes(const bridge_inlet *inlet);
 
 /* Answers that no caller's queue has taken. */
 uint64_t bridge_source_replies_lost(const bridge_source *source);
