@@ -309,6 +309,18 @@ static void plan_wait(cel__amqp_channel *channel, late_request *late)
         late->waited_ms = record ? record->waited_ms : 0;
 }
 
+/* An abandoned channel would keep the messages of such a consumer. So that channel keeps the usual time limit. */
+static bool consumes_another_queue(const cel__amqp_channel *channel, const char *queue)
+{
+        cel__list_for_each (node, &channel->chores) {
+                const chore *c = cel__container(node, chore, node);
+
+                if (c->kind == CHORE_CONSUME && chore_is_done(channel, c) && strcmp(c->queue, queue) != 0)
+                        return true;
+        }
+        return false;
+}
+
 static void set_late_queue(cel__amqp *amqp, const char *queue)
 {
         pthread_mutex_lock(&amqp->mutex);
@@ -324,7 +336,7 @@ void unavailable_on_tick(cel_ctx *ctx, cel__amqp_channel *channel, late_request 
                 plan_wait(channel, late);
         late->waited_ms += LATE_TICK_MS;
         set_late_queue(amqp, late->queue);
-        if (late->waited_ms < late->probe_after_ms)
+        if (late->waited_ms < late->probe_after_ms || consumes_another_queue(channel, late->queue))
                 return;
         queue_record *record = find_or_add_record(amqp, late->queue);
         if (!record)

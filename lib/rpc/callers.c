@@ -54,6 +54,7 @@ struct callers {
         _Atomic(reply_queue *) now; /* one of `queues`: new calls name it, on whatever thread */
         reply_queue *before;        /* the other: kept for replies that are on their way, or being made */
         bool renews;                /* another one is being made */
+        bool is_lost;               /* `now` is lost or unavailable, and has no replacement yet */
         _Atomic unsigned arrived;   /* how many messages it has brought */
 
         pthread_mutex_t mutex; /* of all below */
@@ -379,6 +380,7 @@ static int open_reply_queue(cel_ctx *ctx, void *arg)
                 return CEL_ECLOSED;
         }
         next->subscription = subscription;
+        c->is_lost = false;
         c->before = atomic_exchange(&c->now, next);
         return 0;
 }
@@ -398,25 +400,31 @@ static int start_errand(callers *c, cel_task_fn fn, cel_task **ret_task)
         return r;
 }
 
-/* Until there is another one, calls go on with the queue that is declared again. If no errand can be started now, one is the next time that
- * the queue is lost. */
+/* After a failure, the next call that misses its reply tries again. */
+static void replace_lost_queue(callers *c)
+{
+        if (c->is_lost && !c->renews)
+                c->renews = start_errand(c, open_reply_queue, NULL) >= 0;
+}
+
+/* Until there is another one, calls go on with the queue that is declared again. */
 static void on_queue_lost(void *arg, const char *queue)
 {
         callers *c = arg;
-        bool in_use = strcmp(queue, c->now->name) == 0;
 
+        c->is_lost |= strcmp(queue, c->now->name) == 0;
         if (leave_reply_queue(c, c->before, false))
                 c->before->name[0] = '\0';
-        if (in_use && !c->renews)
-                c->renews = start_errand(c, open_reply_queue, NULL) >= 0;
+        replace_lost_queue(c);
 }
 
 /* An errand. */
 static int doubt_reply_queue(cel_ctx *ctx, void *arg)
 {
-        const callers *c = arg;
+        callers *c = arg;
 
         (void)ctx;
+        replace_lost_queue(c);
         if (c->now->subscription)
                 c->driver->doubt(c->now->subscription);
         return 0;

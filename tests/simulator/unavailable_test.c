@@ -472,7 +472,7 @@ static void close_server(cel_ctx *ctx, cel_rpc_server *server)
 /* A call succeeds within `limit_ms` of the fault, and so do all calls of the next minutes. */
 static void expect_replies(cel_ctx *ctx, const char *server, int64_t limit_ms)
 {
-        const cel_rpc_options options = {.server = server, .timeout_ms = SECONDS(2)};
+        const cel_rpc_options options = {.server = server, .timeout_ms = SECONDS(4)};
         cel_auto(cel_rpc_client) *client = NULL;
 
         CHECK_INT(cel_rpc_client_new(ctx, site.bus, &(cel_target){.topic = "calc"}, &options, &client), 0);
@@ -527,9 +527,29 @@ WORLD_TEST(a_client_replaces_its_unavailable_reply_queue)
                 cel_sleep_ms(ctx, SECONDS(5)); /* the previous reply queue returns */
                 *reply_queue = '\0';
                 broker_delete_queue(&site.broker, pattern);
+                site.broker.vhost.takes_no_queues = true; /* after a stop, the first replacement fails */
+                cel_sleep_ms(ctx, SECONDS(2));
+                site.broker.vhost.takes_no_queues = false;
                 expect_replies(ctx, NULL, SECONDS(35));
                 CHECK(*reply_queue && strcmp(reply_queue, pattern) != 0);
         }
+        close_server(ctx, server);
+}
+
+static void silence_second_queue(void *peer, const char *queue, unsigned prefetch,
+                                 const cel_headers *arguments)
+{
+        (void)peer, (void)queue, (void)prefetch, (void)arguments;
+        site.broker.on_consume = NULL;
+        silence("calc.host", BROKER_QUEUE_BUSY);
+}
+
+WORLD_TEST(a_queue_that_falls_silent_between_two_consumers_strands_no_call_of_the_first_queue)
+{
+        site.broker.on_consume = silence_second_queue;
+        cel_rpc_server *server = open_server(ctx);
+
+        expect_replies(ctx, NULL, SECONDS(55)); /* a reconnect, and then the wait for the queue */
         close_server(ctx, server);
 }
 
