@@ -57,8 +57,11 @@ static int reconcile_closing(cel_ctx *ctx, cel__amqp_channel *channel)
 /* Did the broker close the connection because this channel was one too many? */
 static bool is_barred(cel_ctx *ctx, const cel__amqp_channel *channel)
 {
+        /* The channels that wait for an unavailable queue end by themselves: see blame_probes(). */
+        bool is_brief = channel->opened_at.ns < channel->amqp->unavailable.barred_until.ns;
+
         return channel->close_method == AMQP_CHANNEL_OPEN_METHOD &&
-               cel_ctx_now(ctx).ns < cel_time_add_ms(channel->opened_at, BARRED_MS).ns;
+               cel_ctx_now(ctx).ns < cel_time_add_ms(channel->opened_at, is_brief ? REPLY_MS : BARRED_MS).ns;
 }
 
 /* The broker has no number for it, or too many are open. */

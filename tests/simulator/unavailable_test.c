@@ -627,6 +627,22 @@ WORLD_TEST(probes_above_max_channels_cost_one_reconnect_in_30_s_and_no_other_con
         cel_consumer_close(ctx, other);
 }
 
+WORLD_TEST(consumers_return_soon_after_the_broker_has_stopped_counting_the_old_probes)
+{
+        cel_consumer *other = consume(ctx, &healthy), *consumer = lose_consumer(ctx, BROKER_NODE_CRASHED);
+
+        await_disconnect(ctx); /* the connection is idle */
+        site.broker.channels_max = 1;
+        cel_sleep_ms(ctx, SECONDS(60));
+        site.broker.channels_max = UINT32_MAX;
+        silence(NULL, 0);
+        cel_sleep_ms(ctx, SECONDS(120));
+        CHECK(cel_consumer_consumes(other) && cel_consumer_consumes(consumer));
+        CHECK_INT(inspect(ctx, "healthy"), 0);
+        cel_consumer_close(ctx, consumer);
+        cel_consumer_close(ctx, other);
+}
+
 WORLD_TEST(an_idle_connection_tries_other_nodes_ever_more_rarely)
 {
         cel_consumer *consumer = lose_consumer(ctx, BROKER_NODE_CRASHED);
