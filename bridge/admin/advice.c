@@ -71,9 +71,23 @@ static void put_retry_after(bridge_text *text, int64_t left_ms)
                 bridge_duration((left_ms + 999) / 1000 * 1000).text);
 }
 
-/* Returns false if a bad event could be the cause too. */
-static bool put_api_advice(bridge_text *text, const bridge_route *route, cel_time now)
+/* The rest of an event's wait if only a Retry-After can explain that wait, or else 0. A backoff is at most order_block_max. */
+static int64_t own_retry_after_ms(const bridge_delivery *event, cel_time now)
 {
+        const bridge_route_config *config = event->route->config;
+
+        if (!event->is_attempting || event->wait.not_before.ns == CEL_TIME_NEVER.ns ||
+            !bridge_status_is_throttle(event->attempts.history.status))
+                return 0;
+        int64_t left_ms = bridge_ms_between(now, event->wait.not_before);
+        return left_ms > config->flow.block_ms_max ? left_ms : 0;
+}
+
+/* `key` may be NULL. Returns false if a bad event could be the cause too. */
+static bool put_api_advice(bridge_text *text, const bridge_route *route, const bridge_blocked_key *key,
+                           cel_time now)
+{
+        int64_t own_ms = key ? own_retry_after_ms(key->first, now) : 0;
         cel_time paused_until = route->breaker.paused_until;
 
         if (paused_until.ns == CEL_TIME_NEVER.ns) {
@@ -85,6 +99,9 @@ static bool put_api_advice(bridge_text *text, const bridge_route *route, cel_tim
                 bridge_text_puts(
                         text,
                         "the latest requests did not reach the API; restore the API, or stop this bridge if another bridge can reach the API");
+        } else if (own_ms > 0) {
+                bridge_text_printf(text, "the API's Retry-After holds up a key for another %s",
+                                   bridge_duration((own_ms + 999) / 1000 * 1000).text);
         } else {
                 bridge_text_puts(text, "first check whether the API is down");
                 return false;
@@ -140,7 +157,7 @@ json_t *bridge_api_note(const bridge_route *route, const bridge_stall *stall, ce
         else
                 put_blocked_route(&text, route);
         bridge_text_puts(&text, ": ");
-        bool is_cause_known = put_api_advice(&text, route, now);
+        bool is_cause_known = put_api_advice(&text, route, key, now);
 
         if (is_open(route) && stall->cause)
                 bridge_text_printf(&text, "; blocked keys stall all other keys, because %s", stall->cause);

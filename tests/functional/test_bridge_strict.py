@@ -151,6 +151,16 @@ def test_a_retry_obeys_a_retry_after_beyond_order_block_max(bus, api, start_brid
 
 
 @pytest.mark.long
+def test_the_note_names_a_retry_after_that_holds_up_one_key_and_offers_no_skip(bus, api, start_bridge):
+    api.respond = lambda request: (429, {'Retry-After': '1800'})
+    bridge = start_bridge(strict(bus.url(), api.url, order_block_max='1ms', status={429: 'retry'}), services=False).ready()
+    Payments(bus).send([FROZEN], 1000)
+    admin = Admin(bridge)
+    admin.wait_for_note("Retry-After holds up a key for another")
+    assert 'skip' not in admin.ask('/readyz').text
+
+
+@pytest.mark.long
 def test_the_views_name_a_healthy_key_that_fills_the_prefetch(bus, payments, server, start_bridge):
     bridge = start_bridge(strict(bus.url(), server.url, prefetch=20), services=False).ready()
     payments.hanging.add('second')

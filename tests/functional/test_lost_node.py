@@ -177,6 +177,7 @@ def test_a_lost_node_stops_only_its_own_queues(site, start_bridge, note, fault):
     config['routes'][-2:] = site.route('audit', 'new'), site.route('legacy', 'new'), site.route('added')
     bridge.reload(yaml.dump(config), expect=None)
     await_log(bridge, 'BRIDGE-RELOADED')
+    await_log(bridge, 'BRIDGE-ROUTE-WAITS', 'route=audit keeps its previous settings')
     assert standby.drain() == 0
     for queue, name in ('added', 'added-1'), ('audit', 'bad-2'), ('audit', 'audit-1'), ('jobs', 'short'):
         send(site.bus, queue, name)
