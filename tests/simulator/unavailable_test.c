@@ -633,7 +633,19 @@ WORLD_TEST(consumers_return_soon_after_the_broker_has_stopped_counting_the_old_p
 
         await_disconnect(ctx); /* the connection is idle */
         site.broker.channels_max = 1;
-        cel_sleep_ms(ctx, SECONDS(60));
+        cel_sleep_ms(ctx, SECONDS(5));
+        uint64_t before = reconnects();
+        for (int i = 0; i < 10; i++) {
+                cel_consumer *refused;
+
+                CHECK_INT(cel_consumer_open(ctx, site.bus,
+                                            &(cel_consumer_options){.queue = &healthy, .prefetch = 1},
+                                            &refused),
+                          CEL_EFULL);
+                cel_sleep_ms(ctx, SECONDS(1));
+        }
+        CHECK(reconnects() <= before + 2);
+        cel_sleep_ms(ctx, SECONDS(45));
         site.broker.channels_max = UINT32_MAX;
         silence(NULL, 0);
         cel_sleep_ms(ctx, SECONDS(120));
