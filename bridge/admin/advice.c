@@ -71,13 +71,13 @@ static void put_retry_after(bridge_text *text, int64_t left_ms)
                 bridge_duration((left_ms + 999) / 1000 * 1000).text);
 }
 
-/* The rest of an event's wait if only a Retry-After can explain that wait, or else 0. A backoff is at most order_block_max. */
+/* The rest of an event's wait if only a Retry-After can explain that wait, or else 0. Outside an outage, a backoff is at most order_block_max. */
 static int64_t own_retry_after_ms(const bridge_delivery *event, cel_time now)
 {
         const bridge_route_config *config = event->route->config;
 
         if (!event->is_attempting || event->wait.not_before.ns == CEL_TIME_NEVER.ns ||
-            !bridge_status_is_throttle(event->attempts.history.status))
+            event->attempts.history.status != 429 || is_open(event->route))
                 return 0;
         int64_t left_ms = bridge_ms_between(now, event->wait.not_before);
         return left_ms > config->flow.block_ms_max ? left_ms : 0;
