@@ -5,6 +5,7 @@
 #include "bridge/request/prepare.h"
 #include "bridge/route/journal.h"
 #include "bridge/route/queue_type.h"
+#include "bridge/route/source.h"
 #include "bridge/text/wall_time.h"
 
 #include <stdio.h>
@@ -13,8 +14,8 @@
 
 enum {
         PERSISTENT = 2,
-        CHECKS_MAX =
-                8, /* concurrent probes, which cost a channel each; a further route waits for its next event */
+        /* Concurrent probes, which cost a channel each. A further route waits for its next event. */
+        CHECKS_MAX = 8,
         CHECK_MS_MAX = 2000, /* a shutdown waits for the probe */
 };
 
@@ -85,7 +86,7 @@ static int check_transient_queue(cel_ctx *ctx, void *arg)
 
 static bridge_broker *find_broker(const bridge_delivery *d)
 {
-        const bridge_source *source = d->route->shared_source ? d->route->shared_source : &d->route->source;
+        const bridge_source *source = bridge_route_main_source(d->route);
 
         for (size_t i = 0; i < source->inlets_n; i++)
                 if (source->inlets[i].transport == d->transport)

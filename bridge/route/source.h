@@ -24,6 +24,12 @@ bridge_inlet *bridge_own_inlet(const bridge_route *route, const bridge_broker *b
 
 /* --- At all of them ---------------------------------------------------------------------------- */
 
+/* The source of the route's new events: the shared source, or else the route's own source. */
+static inline const bridge_source *bridge_route_main_source(const bridge_route *route)
+{
+        return route->shared_source ? route->shared_source : &route->source;
+}
+
 /* Take nothing more, and complete `stop`: the source will end. Events that handlers give back go back with that. Never waits. */
 void bridge_source_stop(const bridge_source *source);
 
