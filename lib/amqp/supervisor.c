@@ -43,8 +43,8 @@ static int renew_channel(cel_ctx *ctx, cel__amqp_channel *channel)
 static int reconcile_closing(cel_ctx *ctx, cel__amqp_channel *channel)
 {
         channel_abandon_chores(channel);
-        if (channel->close_code ==
-            CEL_EAGAIN) /* the whole broker may have frozen, and only a request shows that */
+        /* The whole broker may have frozen, and only a request shows that. */
+        if (channel->close_code == CEL_EAGAIN)
                 channel_open(ctx, channel);
         if (channel->open)
                 channel_close(ctx, channel);

@@ -25,7 +25,7 @@ from parts.rabbitmq import PASSWORD, USER, Vhost
 from parts.waiting import PATIENCE_S, Feed, poll
 
 SERVICE = pathlib.Path(__file__).parents[1] / 'support/lost_node_service.py'
-RECOVERY_S = 120 + PATIENCE_S  # the other nodes give up a frozen node after 75 s
+RECOVERY_S = 120 + PATIENCE_S  # the other nodes consider a frozen node down after 75 s
 ORDERS_MAX = 5000
 LOST_QUEUES = 'legacy', 'legacy-jobs', 'celadon.dead.audit'
 
