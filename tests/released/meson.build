@@ -1,4 +1,4 @@
-# The examples of the last release, as they were: they go on compiling and printing the same (docs/operations/upgrading.md).
+# The examples of the last release, as they were: they go on compiling and printing the same (docs/reference/compatibility.md).
 foreach name : ['echo-server', 'notification-batches', 'notifications']
         executable(name, name + '.c', link_args: quick_linker, dependencies: celadon)
 endforeach
