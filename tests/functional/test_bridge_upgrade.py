@@ -119,7 +119,7 @@ def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, sta
 @pytest.mark.brokers
 @pytest.mark.long
 def test_release_0_6_consumes_a_quorum_pool_with_the_manuals_url_options(bus, api, start_bridge):
-    options = re.search(r'the\s+URL\s+options\s+`(.*?)`', (ROOT / 'CHANGELOG.md').read_text(encoding='utf-8'))[1]
+    options = re.search(r'the\s+URL\s+options\s+`(.*?)`', (ROOT / 'docs/operations/older-releases.md').read_text(encoding='utf-8'))[1]
     with_quorum = route(api.url)
     with_quorum['from']['notifications']['quorum'] = True
     assert start_bridge(bridge_config(bus.url(), with_quorum)).ready().drain() == 0

@@ -39,6 +39,11 @@ def test_the_first_entry_needs_no_commit():
         f'celadon (1.0.0) unstable; urgency=medium\n\n  * A fix.\n\n -- {MAINTAINER}  Tue, 02 Jan 2001 00:00:00 +0000\n')
 
 
+def test_a_change_begins_with_the_label_of_its_group():
+    text = '## 1.1.0\n\nA summary.\n\n**Action needed**\n\n- A step.\n\n**Fixed**\n\n- A crash.\n- A leak.\n'
+    assert re.findall(r'  \* (.*)', convert(text, '1.1.0').stdout) == ['Action needed: A step.', 'Fixed: A crash.', 'Fixed: A leak.']
+
+
 def test_an_entry_of_a_later_version_is_left_out():
     assert re.findall(r'^celadon \((.*)\)', convert(NEXT + RELEASED, '1.0.0').stdout, re.MULTILINE) == ['1.0.0+deb12']
 
