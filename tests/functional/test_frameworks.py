@@ -97,10 +97,6 @@ def test_the_django_unit_test_needs_no_broker(tmp_path, page, result):
         assert re.search(rf'Ran 1 test .*\s+{re.escape(result)}', '\n'.join(tests.log.items()))
 
 
-def test_the_guide_shows_the_same_django_handler():
-    assert block_below('Blocking handlers', (ROOT / 'docs/guides/workers.md').read_text()) in block_below('Running a worker', PAGE)
-
-
 # --- Sentry ------------------------------------------------------------------------------------
 
 FAILING_WORKER = '''

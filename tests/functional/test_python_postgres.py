@@ -2,6 +2,7 @@
 """A worker's `def` handlers with a real PostgreSQL: locks, overruns, and the guide's handler for Django."""
 
 import contextlib
+import re
 import signal
 import subprocess
 import uuid
@@ -14,11 +15,11 @@ from parts import PATIENCE_S, poll, process
 from test_python_aio import aio, in_a_loop, run_program
 from test_python_casts import until
 from test_python_worker import endless_backoff, without_collector  # noqa: F401
-from test_workers import ROOT, block_below
+from test_workers import ROOT
 
 pytestmark = pytest.mark.long
 BOOK = 'UPDATE accounts SET bookings = bookings + 1'
-DJANGO_HANDLER = block_below('Blocking handlers', (ROOT / 'docs/guides/workers.md').read_text())
+DJANGO_HANDLER = re.search(r'^def handle\(event\):\n(?: .*\n)+', (ROOT / 'docs/python/frameworks.md').read_text(), re.MULTILINE)[0]
 
 
 @pytest.fixture(scope='module')
