@@ -17,7 +17,7 @@ import pytest
 from builds import Build, find_commit
 from compare import describe_missing
 from consumers import Program
-from parts import PATIENCE_S, Api, Bridge, RabbitMQ, bridge_config, poll, process, releases, versions
+from parts import PATIENCE_S, Api, Bridge, FileBus, RabbitMQ, bridge_config, poll, process, releases, versions
 from parts.example import wait_for_consumers
 from parts.worker_site import BACKOFF_S_MAX, DEAD, QUEUE, RETRY, WorkerSite
 
@@ -272,6 +272,46 @@ def test_two_workers_change_their_version_in_turn(broker, bus, stack, before, af
     assert sorted(words[:3] for words in done) == sorted([name, name, str(priority)] for name, priority in events.priorities.items())
     assert all(int(attempt) >= copies[RETRY][name]['x-celadon-retry-attempt'] for name, *_, attempt in done if name in copies[RETRY])
     assert sorted(long_jobs(*workers)) == events.of_kind('long')
+    assert_empty_queues(bus)
+
+
+@in_both_directions(versions.LAST)
+@pytest.mark.parametrize('store', ['classic', 'file'])
+@pytest.mark.parametrize('file', ['job_worker.c', 'job_worker.py'])
+def test_a_worker_without_a_quorum_queue_changes_its_version(bus, stack, tmp_path, file, store, before, after):
+    """The first worker stops before the second worker starts, because different versions must not share the file of an embedded broker."""
+    def start(version):
+        worker = Program([*build(versions.LAST).command(file), bus.url(), tmp_path], build(version).environment, {})
+        stack.callback(close_with_log, worker)
+        poll(lambda: all((state := bus.queue(name)) and state.consumers == 1 for name in (QUEUE, RETRY)), 'the consumers')
+        return worker
+
+    def stop(worker):
+        worker.process.terminate()
+        assert worker.process.wait(PATIENCE_S) == 0
+        worker.close()
+
+    if store == 'file':
+        bus = FileBus(tmp_path / 'bus.db', build(before).celadon)
+    else:
+        bus.bind_queue(QUEUE, 'amq.topic', [], durable=True, arguments={'x-queue-type': 'classic'})
+    events, first = Events(bus), start(before)
+    events.publish(['good', 'failing', 'rejected'] * 5)
+    poll(lambda: {name for name, in reports('begin', first)} == set(events.priorities), 'the first attempts')
+    stop(first)
+    events.publish(['good'] * 5)
+    wait_for_events(bus, QUEUE, RETRY, DEAD)
+
+    if store == 'file':
+        bus = FileBus(bus.path, build(after).celadon)
+    (tmp_path / 'repaired').touch()
+    second = start(after)
+    run_command(after, 'replay', '--queue', DEAD, '--url', bus.url())
+    poll(lambda: len(reports('done', first, second)) >= len(events.priorities), 'all events', PATIENCE_S + BACKOFF_S_MAX)
+    stop(second)
+    done = reports('done', first, second)
+    assert sorted(words[:3] for words in done) == sorted([name, name, str(priority)] for name, priority in events.priorities.items())
+    assert any(int(attempt) > 1 for name, *_, attempt in done if name.startswith('failing'))
     assert_empty_queues(bus)
 
 

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A newer RabbitMQ takes the place of an old one, and another version of the bridge takes the place of this one."""
 
+import json
+import os
 import re
 import subprocess
 
@@ -8,12 +10,16 @@ import amqp
 import pytest
 
 from oracle import notification
-from parts import PATIENCE_S, Admin, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route, versions
+from parts import PATIENCE_S, Admin, FileBus, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route, versions
 from parts.production import ROOT
 from parts.rabbitmq import OWNER, Realm, Vhost
 
 UPGRADES = [(version, 'this') for version in versions.tested_since('0.3')]  # 0.2 has other delay queues
 DOWNGRADES = [('this', version) for version in versions.tested_since('0.6')]
+
+
+def program_of(version):
+    return program() if version == 'this' else released_program(version)
 
 
 def move_messages(old, new):
@@ -62,7 +68,7 @@ def test_the_bridge_goes_on_when_a_newer_broker_takes_the_place_of_an_old_one(br
 @pytest.mark.parametrize('before, after', UPGRADES + DOWNGRADES)
 def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, start_bridge, before, after):
     """One version fills the source, delay, due, overdue, backlog and dead-letter queues, and the other version empties them."""
-    first, second = (program() if version == 'this' else released_program(version) for version in (before, after))
+    first, second = program_of(before), program_of(after)
     with bus.channel() as channel:
         for name in 'later-1', 'later-2', 'full', 'shared', 'rejected', 'waiting', 'ordered':
             channel.queue_declare(name, durable=True, auto_delete=False, arguments={'x-queue-type': 'classic' if name == 'full' else 'quorum'})
@@ -114,6 +120,94 @@ def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, sta
     poll(lambda: not any(queue.ready for name, queue in bus.queues().items() if not name.startswith('celadon.try.')), 'empty queues')
     assert bridge.drain() == 0
     assert [request.key for request in api.answered.items() if request.path == '/ordered' and request.status == 200] == [f'ordered-{n}' for n in range(5)]
+
+
+class Backlogs:
+    """Fills a bridge's source, backlog, dead-letter, divert and delay queues. The ledger has each event's route, id, routing key and body."""
+
+    DELAY_S, DELAY_QUEUE = 4, 'celadon.park.delay.4s'
+
+    def __init__(self, bus, api, queue_type):
+        self.bus, self._api, self._queue_type, self._expected = bus, api, queue_type, []
+        self.failures = {'rejected': 422, 'delayed': (503, {'Retry-After': str(self.DELAY_S - 1)})}
+        api.respond = lambda request: self.failures.get(request.path.split('/')[1], 200)
+
+    def config(self, is_paused):
+        def own(name, queue=None, **settings):
+            binding = {'exchange': 'amq.topic', 'keys': [f'{queue or name}.*'], 'queue': queue or name, 'quorum': self._queue_type == 'quorum'}
+            return {'name': name, 'from': {'binding': binding}, 'to': {'url': f'{self._api.url}/{name}/{{routing_key}}'}, **settings}
+
+        routes = [own('waiting', paused=is_paused), own('shared'), own('backlog', 'shared', paused=is_paused), own('rejected'), own('delayed', hold_max='0s'),
+                  own('ordered', order='key', order_key='{json:/account}', on_block='stop', divert={'acme': 'diverted'}),
+                  own('diverted', order='queue', on_block='stop', paused=is_paused)]
+        return bridge_config(self.bus.url(), *routes, park={'ladder': [f'{self.DELAY_S}s']})
+
+    def publish(self, queue, *routes, count=5):
+        for _ in range(count):
+            name = f'{queue}.{len(self._expected)}'
+            body = json.dumps({'account': 'acme', 'name': name}).encode()
+            self.bus.publish(body, exchange='amq.topic', key=name, properties={'message_id': name})
+            self._expected += [(f'/{each}/{name}', name, body) for each in routes or [queue]]
+
+    def fill(self):
+        self.publish('waiting')
+        self.publish('shared', 'shared', 'backlog')
+        self.publish('rejected')
+        self.publish('ordered', 'diverted')
+        self.publish('delayed', count=1)
+        counts = {'waiting': 5, 'celadon.park.for.backlog': 5, 'celadon.dead.rejected': 5, 'diverted': 5, self.DELAY_QUEUE: 1}
+        poll(lambda: self._count_events() == counts, f'the queues {counts}')
+
+    def deliver(self, start_bridge, executable):
+        """Each event must arrive exactly once, and the diverted events in order."""
+        def delivered():
+            return [(request.path, request.key, request.body) for request in self._api.answered.items() if request.status == 200]
+
+        self.failures = {}
+        bridge = start_bridge(self.config(is_paused=False), executable=executable).ready()
+        self.publish('ordered', 'diverted')
+        subprocess.run([executable, 'bridge', 'replay', bridge.config_path], check=True)
+        poll(lambda: len(delivered()) >= len(self._expected), 'all events', 2 * self.DELAY_S + PATIENCE_S)
+        assert bridge.drain() == 0
+        assert sorted(delivered()) == sorted(self._expected)
+        assert [event for event in delivered() if 'diverted' in event[0]] == [event for event in self._expected if 'diverted' in event[0]]
+        assert not self._count_events()
+
+    def _count_events(self):
+        return {name: queue.ready for name, queue in self.bus.queues().items() if queue.ready and not name.startswith('celadon.try.')}
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.environ.get('CELADON_RELEASES') != 'all', reason='`make test-upgrades` runs this test')
+@pytest.mark.parametrize('queue_type', ['classic', 'quorum'])
+@pytest.mark.parametrize('before, after', [(versions.LAST, 'this'), ('this', versions.LAST)])
+def test_both_queue_types_and_a_diversion_survive_a_change_of_version(bus, api, start_bridge, queue_type, before, after):
+    backlogs = Backlogs(bus, api, queue_type)
+    bridge = start_bridge(backlogs.config(is_paused=True), executable=program_of(before)).ready()
+    backlogs.fill()
+    assert bridge.drain() == 0
+    backlogs.deliver(start_bridge, program_of(after))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('before, after', [(version, 'this') for version in versions.tested_since('0.6')] + [('this', versions.LAST)])
+def test_a_file_of_the_embedded_broker_survives_a_change_of_version(tmp_path, api, start_bridge, before, after):
+    """Only one version writes the file, and then only the other version opens it."""
+    old, new = (FileBus(tmp_path / 'bus.db', program_of(version)) for version in (before, after))
+    backlogs = Backlogs(old, api, 'classic')
+    bridge = start_bridge(backlogs.config(is_paused=True), executable=program_of(before)).ready()
+    backlogs.fill()
+    assert bridge.drain() == 0
+    properties = {'message_id': 'm-1', 'correlation_id': 'c-1', 'reply_to': 'replies', 'type': 'order.paid', 'priority': 3, 'content_type': 'image/png'}
+    headers = {'text': 'ü', 'number': 2**40, 'table': {'list': [True, 1.5]}}
+    old.publish(bytes(range(256)), exchange='', key='binary', properties=properties, **headers)
+
+    assert new.run('check').returncode == 0
+    message, = new.take('binary')
+    assert (message.body, message.headers, {name: message.properties[name] for name in properties}) == (bytes(range(256)), headers, properties)
+    backlogs.bus = new
+    backlogs.publish('waiting')  # needs the stored binding
+    backlogs.deliver(start_bridge, program_of(after))
 
 
 @pytest.mark.brokers

@@ -1,5 +1,5 @@
 # The examples of the last release, as they were: they go on compiling and printing the same (docs/reference/compatibility.md).
-foreach name : ['echo-server', 'notification-batches', 'notifications']
+foreach name : ['echo-server', 'minimal-worker', 'notification-batches', 'notifications']
         executable(name, name + '.c', link_args: quick_linker, dependencies: celadon)
 endforeach
 executable('compute-agent', 'compute-agent.c', 'agent/instances.c', link_args: quick_linker, dependencies: [celadon, dependency('sqlite3')])

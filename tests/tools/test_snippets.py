@@ -119,7 +119,7 @@ def certificate_with_key():
         return ''.join(Path(file).read_text() for file in Certificates(folder).client('celadon'))
 
 
-def check_yaml(text, folder, _):
+def check_yaml(text, folder, _, allows_warnings=False):
     for path in re.findall(r'/(?:etc|run)/celadon/([\w.]+)', text) + re.findall(r'credential:(\w+)', text):
         (folder / path).write_text(certificate_with_key() if path.endswith(('.pem', '.key')) else f'whsec_{"c2VjcmV0" * 4}')
     text = re.sub(r'/(etc|run)/celadon/', f'{folder}/', text)
@@ -133,7 +133,8 @@ def check_yaml(text, folder, _):
         for what, whole in configurations(part).items():
             (folder / 'snippet.yaml').write_text(whole)
             status, said = run(PROGRAM, 'bridge', 'check', 'snippet.yaml', folder=folder, CREDENTIALS_DIRECTORY=str(folder), REGION='one')
-            answers.append((status or re.search(r'^risk +line \d+:', said, re.MULTILINE)) and f'as {what}, `celadon bridge check` says of it:\n{said}')
+            has_warning = not allows_warnings and re.search(r'^risk +line \d+:', said, re.MULTILINE)
+            answers.append((status or has_warning) and f'as {what}, `celadon bridge check` says of it:\n{said}')
         complaint += '\n'.join(answers) if all(answers) else ''
     return complaint
 

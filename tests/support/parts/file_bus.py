@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from .bridge import program, run_program
+from .bridge import program
 from .rabbitmq import Message, QueueState
 from .waiting import PATIENCE_S, TookTooLong
 
@@ -29,18 +29,25 @@ def read_message(line):
 
 
 class FileBus:
-    def __init__(self, path):
+    def __init__(self, path, executable=None):
+        """`executable`: another `celadon` than the program under test."""
         self.path = path
+        self._executable = executable
 
     def url(self):
         return f'bus://{self.path}'
+
+    def run(self, verb, *arguments):
+        """Run a subcommand of `celadon bus` on this file, with --json."""
+        return subprocess.run([self._executable or program(), 'bus', verb, '--url', self.url(), '--json', *arguments], stdin=subprocess.DEVNULL,
+                              capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
     def publish(self, *bodies, exchange='nova', key='notifications.info', properties=None, **headers):
         """Publish messages; returns when all are confirmed. `headers` are the messages' own."""
         lines = [message_line(body, key, headers, properties or {}) for body in bodies]
         through = ['--exchange', exchange] if exchange else []
-        subprocess.run([program(), 'bus', 'publish', '--url', self.url(), '--lines', *through, key, '-'], input='\n'.join(lines), text=True,
-                       timeout=PATIENCE_S, check=True)
+        subprocess.run([self._executable or program(), 'bus', 'publish', '--url', self.url(), '--lines', *through, key, '-'], input='\n'.join(lines),
+                       text=True, timeout=PATIENCE_S, check=True)
 
     def take(self, queue_name, count=None, seconds=PATIENCE_S):
         """Take `count` messages off a queue, as soon as they are there; without a count, those that are there."""
@@ -48,7 +55,7 @@ class FileBus:
             count = self.queue(queue_name).ready
         if count == 0:
             return []
-        done = run_program('bus', 'get', '--url', self.url(), '--json', '--count', str(count), '--timeout', f'{seconds}s', queue_name)
+        done = self.run('get', '--count', str(count), '--timeout', f'{seconds}s', queue_name)
         taken = [json.loads(line) for line in done.stdout.splitlines()]
         if len(taken) < count:
             raise TookTooLong(f'{queue_name}: {len(taken)} of {count} messages within {seconds} s: {done.stderr}')
@@ -59,6 +66,6 @@ class FileBus:
         return self.queues().get(queue_name)
 
     def queues(self):
-        done = run_program('bus', 'ls', '--url', self.url(), '--json')
+        done = self.run('ls')
         rows = [json.loads(line) for line in done.stdout.splitlines()]
         return {row['name']: QueueState(row['ready'], row['unsettled'], row['consumers'], None) for row in rows}

@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: Apache-2.0
+"""docs/reference/compatibility.md: the interfaces in the last release's manual and alert rules still exist. Other tests compare today's pages with the code."""
+import ast
+import re
+import subprocess
+import textwrap
+
+import pytest
+
+from parts import versions
+from test_snippets import BLOCK, ROOT, check_yaml
+
+COMMIT = versions.COMMITS[versions.LAST]
+ALERTS = 'monitoring/alerts.yaml', 'examples/production/target-alerts.yaml', 'docs/*/workers.md'
+
+
+def git(*words):
+    return subprocess.run(['git', *words], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def released_text(*patterns):
+    try:
+        git('cat-file', '-e', COMMIT)
+    except (subprocess.CalledProcessError, FileNotFoundError):
+        pytest.skip(f'this checkout does not have the commit {COMMIT}')
+    return git('grep', '-h', '--no-line-number', '--no-color', '', COMMIT, '--', *patterns)
+
+
+def lost(find, *patterns):
+    """The items that `find(text)` yields for the last release's files, but not for today's files."""
+    released = set(find(released_text(*patterns)))
+    assert released
+    return sorted(released - set(find(''.join(file.read_text() for pattern in patterns for file in ROOT.glob(pattern)))))
+
+
+def sections(text):
+    return re.findall(r'^##+ (.*)\n((?:(?!##).*\n)*)', text, re.MULTILINE)
+
+
+def test_alerts_keep_their_names():
+    assert not lost(re.compile(r'- alert: (\w+)').findall, *ALERTS)
+
+
+def test_metrics_keep_their_types_and_labels():
+    def find(text):
+        for name, kind, labels in re.findall(r'^\| `(\w+)` \| (\w+) \| (.*?) \|', text, re.MULTILINE):
+            yield from ((name, kind, label) for label in ('', *labels.split(', ')))
+
+    assert not lost(find, 'docs/reference/metrics.md')
+
+
+def test_commands_keep_their_exit_statuses_and_short_flags():
+    def find(text):
+        return [(command, item) for command, section in sections(text) for item in re.findall(r'\*\*\d+\*\*|`-\w, --[a-z-]+', section)]
+
+    assert not lost(find, 'docs/reference/commands-and-flags.md')
+
+
+def test_python_functions_keep_their_parameters():
+    def find(text):
+        for name, section in sections(text):
+            for signature in re.findall(r'^(?:async )?(?:def )?(\w+\(.*(?:\n    .*)*)', ''.join(code for *_, code in BLOCK.findall(section)), re.MULTILINE):
+                parameters = ast.parse(f'def {signature}: ...').body[0].args
+                yield from (f'{name}: {each.arg} at position {n}' for n, each in enumerate(parameters.posonlyargs + parameters.args))
+                yield from (f'{name}: {each.arg} by name' for each in parameters.args + parameters.kwonlyargs)
+
+    assert not lost(find, 'docs/python/api.md')
+
+
+@pytest.mark.long
+def test_the_released_configurations_are_still_valid(tmp_path_factory):
+    blocks = [text for note, language, text in BLOCK.findall(released_text('README.md', 'docs/*.md')) if language == 'yaml' and not note.startswith('skip')]
+    complaints = {text: check_yaml(textwrap.dedent(text), tmp_path_factory.mktemp('block'), None, allows_warnings=True) for text in blocks}
+    assert blocks and not {text: complaint for text, complaint in complaints.items() if complaint}
