@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """A user's steps: get the sources, run commands in a shell, and follow the README."""
+import contextlib
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
-from parts import documented_config, poll, process
+from parts import Api, documented_config, poll
 from parts.example import Example
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -39,19 +40,26 @@ def make_checkout(folder):
     return folder
 
 
-def run_readme_example(shell, transport, script):
-    """Start the README's bridge and `script` from .venv, send the README's order, and wait for the line that the README shows."""
-    console = re.search(rf'^\$ python3 {script} &\n(?:.* &\n)?\$ (curl .*)\n.*\n(.*)', README, re.MULTILINE)
-    curl, printed = console.groups()
-    source = re.findall(r'^```python\n(.*?)^```$', README[:console.start()], re.MULTILINE | re.DOTALL)[-1]
-    api_port = process.free_port()
-    config = documented_config('README.md', transport, f'http://127.0.0.1:{api_port}')
-    if 'bus.worker' in source:
-        config = re.sub(r'.*name: shop.*\n', '', config)
+@contextlib.contextmanager
+def bridge_with_an_order(shell, config):
+    """Run the bridge of .venv, and send the README's order with the number 18."""
+    curl = re.search(r'^\$ (curl .*)', README, re.MULTILINE)[1].replace('17', '18')
     (shell.home / 'bridge.yaml').write_text(config)
-    (shell.home / script).write_text(re.sub(r"rabbit://[^']+", transport, source.replace('8080', str(api_port))))
     with Example(*shell.command('exec .venv/bin/celadon bridge bridge.yaml')):
         poll(lambda: subprocess.call(shell.command('.venv/bin/celadon top --ready bridge.yaml')) == 0, 'a ready bridge')
-        with Example(*shell.command(f'exec .venv/bin/python3 -u {script} >&2')) as consumer:
-            shell.run(re.sub(r'127\.0\.0\.1:\d+', re.search(r'http: {listen: "(.*?)"}', config)[1], curl))
-            consumer.log.first(lambda line: line == printed)
+        shell.run(re.sub(r'127\.0\.0\.1:\d+', re.search(r'http: {listen: "(.*?)"}', config)[1], curl))
+        yield
+
+
+def run_readme_bridge(shell, transport):
+    with Api() as api, bridge_with_an_order(shell, documented_config('README.md', transport, api.url)):
+        api.answered.first(lambda order: order.body == b'{"order": 18}')
+
+
+def run_readme_worker(shell, transport):
+    """The worker replaces the second route, and books the bridge's order and its own order."""
+    source, = re.findall(r'^```python\n(.*?)^```$', README, re.MULTILINE | re.DOTALL)
+    (shell.home / 'bookings.py').write_text(source.replace('bus://', transport))
+    config = re.sub(r'.*name: shop.*\n', '', documented_config('README.md', transport, 'http://127.0.0.1:1'))
+    with bridge_with_an_order(shell, config), Example(*shell.command('exec .venv/bin/python3 -u bookings.py >&2')) as worker:
+        poll(lambda: {'booked order 17', 'booked order 18'} <= set(worker.log.items()), 'both orders')

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from installing import ROOT, Shell, make_checkout, run_readme_example
+from installing import ROOT, Shell, make_checkout, run_readme_bridge, run_readme_worker
 from parts import process, releases
 
 PIP_INSTALL = 'pip install --no-cache-dir --no-index --find-links /usr/share/python-wheels'
@@ -54,9 +54,9 @@ def install_in_venv(debian, source):
 @pytest.mark.parametrize('source', [GIT_URL, SDIST], ids=['git', 'sdist'])
 def test_the_quick_start_and_the_worker_of_the_readme_run_after_one_pip_install(debian, broker, source):
     install_in_venv(debian, source)
-    for script in 'api.py', 'bookings.py':
-        for transport in broker.vhost().url(), f'bus:///root/.venv/{script}.db':
-            run_readme_example(debian, transport, script)
+    for run in run_readme_bridge, run_readme_worker:
+        for transport in broker.vhost().url(), f'bus:///root/.venv/{run.__name__}.db':
+            run(debian, transport)
 
 
 def test_a_second_stage_needs_only_the_packages_that_the_line_of_the_manual_lists(debian, broker):
@@ -69,7 +69,7 @@ def test_a_second_stage_needs_only_the_packages_that_the_line_of_the_manual_list
 
     print(second.run(f'apt-get update && apt-get install --yes --no-install-recommends {packages}'))
     assert 'not found' not in second.run('ldd .venv/bin/celadon-jq')
-    run_readme_example(second, broker.vhost().url(), 'bookings.py')
+    run_readme_worker(second, broker.vhost().url())
 
 
 def test_outside_a_virtual_environment_the_programs_of_another_installation_stay(debian):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from installing import COMMIT, ROOT, Shell, make_checkout, run_readme_example
+from installing import COMMIT, ROOT, Shell, make_checkout, run_readme_worker
 from parts import process
 
 VERSION = subprocess.check_output([ROOT / 'tools/version'], text=True).strip()
@@ -45,7 +45,7 @@ def test_the_worker_of_the_readme_runs_without_the_checkout(project, checkout, b
     shutil.rmtree(checkout)
 
     assert project.run(f'.venv/bin/{PRINT_VERSION}').strip() == VERSION
-    run_readme_example(project, broker.vhost().url(), 'bookings.py')
+    run_readme_worker(project, broker.vhost().url())
 
 
 def test_poetry_ignores_the_version_of_an_earlier_build(project, checkout):
@@ -77,7 +77,7 @@ def test_on_a_mac_uv_locks_and_only_the_build_fails(project, checkout):
 def test_an_older_python_runs_a_wheel_that_the_newest_python_has_built(project, checkout, broker, newest_python):
     project.run(f'uv venv --python {newest_python} newest && pip --python newest wheel {checkout}')
     project.run(f'{ADD["pip"]} celadon-*-cp310-abi3-*.whl')
-    run_readme_example(project, broker.vhost().url(), 'bookings.py')
+    run_readme_worker(project, broker.vhost().url())
 
 
 def test_pip_still_works_after_an_editable_installation(project, checkout, newest_python):
