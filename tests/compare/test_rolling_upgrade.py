@@ -298,6 +298,7 @@ def test_a_worker_without_a_quorum_queue_changes_its_version(bus, stack, tmp_pat
     events, first = Events(bus), start(before)
     events.publish(['good', 'failing', 'rejected'] * 5)
     poll(lambda: {name for name, in reports('begin', first)} == set(events.priorities), 'the first attempts')
+    poll(lambda: reports('begin', first).count(['failing.0']) >= 3, 'a stored attempt above the default of 2', PATIENCE_S + BACKOFF_S_MAX)
     stop(first)
     events.publish(['good'] * 5)
     wait_for_events(bus, QUEUE, RETRY, DEAD)
@@ -311,7 +312,7 @@ def test_a_worker_without_a_quorum_queue_changes_its_version(bus, stack, tmp_pat
     stop(second)
     done = reports('done', first, second)
     assert sorted(words[:3] for words in done) == sorted([name, name, str(priority)] for name, priority in events.priorities.items())
-    assert any(int(attempt) > 1 for name, *_, attempt in done if name.startswith('failing'))
+    assert {name: int(attempt) for name, *_, attempt in done}['failing.0'] >= 3
     assert_empty_queues(bus)
 
 
