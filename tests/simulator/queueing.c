@@ -153,11 +153,14 @@ static void tell_return(void *peer, unsigned n)
                 tell(host_of(peer)->name, "returns " MARK " to %s", n, owner_of(peer)->party.name);
 }
 
-static void tell_confirm(void *peer, unsigned n, bool is_ack, bool is_multiple)
+static void note_confirm(void *peer, unsigned n, bool is_ack, bool is_multiple)
 {
-        if (n > 0)
-                tell(host_of(peer)->name, "%s " MARK " to %s%s", is_ack ? "confirms" : "nacks", n,
-                     owner_of(peer)->party.name, is_multiple ? ", with multiple" : "");
+        if (n == 0)
+                return;
+        tell(host_of(peer)->name, "%s " MARK " to %s%s", is_ack ? "confirms" : "nacks", n,
+             owner_of(peer)->party.name, is_multiple ? ", with multiple" : "");
+        if (!is_ack)
+                sim.events[n].nacked_ms = world_now_ms();
 }
 
 /* --- Consuming -------------------------------------------------------------------------------- */
@@ -294,7 +297,7 @@ void queueing_watch_broker(broker *b)
 {
         b->on_publish = decide_fate;
         b->on_return = tell_return;
-        b->on_confirm = tell_confirm;
+        b->on_confirm = note_confirm;
         b->on_delivery = note_delivery;
         b->on_settle = note_settlement;
         b->on_requeue = note_requeue;

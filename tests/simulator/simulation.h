@@ -201,6 +201,7 @@ typedef struct event {
         bool was_replayed_from_file;   /* its dead letter stayed, so a later replay repeats the event */
         int64_t first_given_ms;        /* when the broker first delivered it */
         int64_t last_given_ms;
+        int64_t nacked_ms;                   /* when the broker last refused a copy */
         unsigned refused_connections_before; /* sim.refused_connections at that time */
         int64_t delivery_count_max;          /* the highest x-delivery-count */
         unsigned untried_n;                  /* of these, deliveries of a message that records no attempt */
