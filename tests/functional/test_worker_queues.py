@@ -133,6 +133,20 @@ def test_one_probe_finds_keys_that_do_not_suit_the_exchange(site, kind, keys, ma
     assert count_broker_errors() <= broker_errors
 
 
+@pytest.mark.long
+def test_the_probe_of_an_exchange_keeps_no_channel(site):
+    def start(key):
+        """Returns a function that counts this worker's channels."""
+        user = site.bus.add_user(['.*'] * 3)
+        site.start(url=site.bus.url(user), exchange='amq.topic', keys=[key])
+        return lambda: int(site.bus.broker.evaluate(f'length([C || C <- rabbit_channel:info_all([user]), C == [{{user, <<"{user}">>}}]])'))
+
+    without_probe = start('order.paid')()
+    site.stop()
+    count_channels = start('order.*')
+    poll(lambda: count_channels() <= without_probe, 'the same number of channels')
+
+
 def test_a_wildcard_on_the_brokers_own_direct_exchange_causes_a_warning(site):
     site.start(exchange='amq.direct', keys=['#'])
     site.wait_for_log('amq.direct is a direct exchange')
