@@ -14,8 +14,6 @@
 
 enum {
         PERSISTENT = 2,
-        /* Concurrent probes, which cost a channel each. A further route waits for its next event. */
-        CHECKS_MAX = 8,
         CHECK_MS_MAX = 2000, /* a shutdown waits for the probe */
 };
 
@@ -63,12 +61,17 @@ typedef struct transient_check {
         char route[];
 } transient_check;
 
+/* A probe costs a channel, and RabbitMQ closes the connection of a user that exceeds max-channels. So only one probe runs at a time, and none after
+ * a probe has lost its connection. A further route waits for its next event. */
 static int check_transient_queue(cel_ctx *ctx, void *arg)
 {
         cel_auto_free transient_check *check = arg;
         bridge_fleet *fleet = check->fleet;
         CEL_WITHIN_MS(ctx, CHECK_MS_MAX);
-        int type = bridge_probe_queue_type(ctx, check->broker->transport, check->queue);
+        cel_transport *transport = check->broker->transport;
+        cel_transport_stats before = cel_transport_get_stats(transport);
+        int type = bridge_probe_queue_type(ctx, transport, check->queue);
+        cel_transport_stats after = cel_transport_get_stats(transport);
         bridge_route *route = bridge_names_get(&fleet->by_name, check->route);
 
         if (type < 0 && route)
@@ -79,7 +82,8 @@ static int check_transient_queue(cel_ctx *ctx, void *arg)
                         "route=%s an event in the classic queue %s is not persistent, so a broker restart loses "
                         "such events; publish with delivery_mode 2 to a durable queue, or use a quorum queue",
                         check->route, check->queue);
-        fleet->transient_checks_n--;
+        fleet->forbids_transient_check = (before.connected && !after.connected) ||
+                                         after.reconnects > before.reconnects;
         bridge_broker_put(ctx, &fleet->brokers, check->broker);
         return 0;
 }
@@ -100,8 +104,7 @@ void bridge_warn_of_transient_event(cel_ctx *ctx, const bridge_delivery *d)
         bridge_fleet *fleet = route->fleet;
 
         if (d->message->delivery_mode == PERSISTENT || route->is_transient_checked || !d->message->queue ||
-            !fleet || !fleet->tasks || cel_future_done(route->stop) ||
-            fleet->transient_checks_n == CHECKS_MAX)
+            !fleet || !fleet->tasks || cel_future_done(route->stop) || fleet->forbids_transient_check)
                 return;
         bridge_broker *broker = find_broker(d);
         if (!broker || !broker->is_rabbit)
@@ -118,6 +121,6 @@ void bridge_warn_of_transient_event(cel_ctx *ctx, const bridge_delivery *d)
                 return;
         }
         broker->refs++;
-        fleet->transient_checks_n++;
+        fleet->forbids_transient_check = true;
         route->is_transient_checked = true;
 }

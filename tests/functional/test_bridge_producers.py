@@ -75,6 +75,24 @@ def test_the_log_warns_once_per_route_of_transient_events_in_a_classic_queue(bus
     assert sorted(line.text.split()[0] for line in bridge.lines('BRIDGE-NOT-DURABLE')) == ['route=audit', 'route=classic', 'route=codes']
 
 
+@pytest.mark.long
+@pytest.mark.parametrize('spare_channels, reconnects_max', [(2, 0), (0, 5)])  # a reconnect repeats the probe, for up to 2 s
+def test_the_probe_for_that_warning_does_not_stop_routes_near_max_channels(bus, api, start_bridge, spare_channels, reconnects_max):
+    names, user = [f'queue-{number}' for number in range(6)], bus.add_user(['.*'] * 3)
+    for name in names:
+        bus.bind_queue(name, 'shop', ['code'], durable=True)
+    bridge = start_bridge(bridge_config(bus.url(user), *(route(api, name, **{'from': {'queue': name}}) for name in names)), services=False).ready()
+    in_use = f'length([C || C <- rabbit_channel:info_all([user]), C == [{{user, <<"{user}">>}}]])'
+    bus.broker.change(f'rabbit_auth_backend_internal:set_user_limits(<<"{user}">>, #{{<<"max-channels">> => {in_use} + {spare_channels}}}, <<"test">>)')
+
+    for number in range(10):
+        body = str(number).encode()
+        publish(bus, body, delivery_mode=1)
+        poll(lambda body=body: len({request.path for request in api.answered.items() if request.body == body}) == len(names), 'the deliveries')
+    assert bridge.drain() == 0
+    assert len(bridge.lines('TRANSPORT-DOWN')) <= reconnects_max
+
+
 def test_the_log_says_once_per_route_that_keys_are_random(bus, api, start_bridge):
     keyed = route(api, 'keyed')
     keyed['to']['headers'] = {'Idempotency-Key': '{correlation_id}'}
