@@ -116,6 +116,34 @@ def test_filters_replays_and_routes_agree_on_the_original_key(bus, api, start_br
     assert {request.path.partition('/shop/order.paid/')[2] for request in api.requests.wait_for(len(PAYMENTS))} == set(PAYMENTS)
 
 
+# --- Dead letters that another consumer has republished ---
+
+DELAYED = {'x-death': [{'queue': 'wait', 'reason': 'expired', 'count': 1, 'exchange': '', 'routing-keys': ['wait']}]}
+
+
+@pytest.mark.long
+def test_a_purge_ignores_the_routing_key_of_an_earlier_delay_queue(bus):
+    bus.bind_queue(DEAD, 'errors', ['#'], durable=True)
+    for key in 'order.paid', 'order.viewed':
+        bus.publish(b'{}', exchange='errors', key=key, properties={'message_id': key}, **DELAYED)
+    assert run(*PURGE, '--queue', DEAD, '--url', bus.url(), '--match', 'routing_key ne order.paid')[0] == ['order.viewed']
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('kind', ['classic', 'republished'])
+def test_a_replay_does_not_hand_the_dead_letters_own_address_to_a_route(bus, api, start_bridge, kind):
+    bus.bind_queue(DEAD, 'errors', ['#'], durable=True, arguments=TYPES[kind])
+    bus.bind_queue(QUEUE, 'shop', [], durable=True)
+    bus.publish(b'{}', exchange='errors', key=f'error.{QUEUE}', properties={'message_id': 'spring'})
+    bus.publish(b'{}', exchange='', key=DEAD, properties={'message_id': 'delayed'}, **DELAYED)
+    source = '--queue', DEAD, '--url', bus.url()
+    assert run(*LIST, *source, '--match', 'exchange eq errors')[0] == ['spring']
+    run('replay', *source)
+
+    start_bridge(bridge_config(bus.url(), queue_route(api.url + '/{routing_key}')))
+    assert [request.path for request in api.requests.wait_for(2)] == [f'/{QUEUE}'] * 2
+
+
 # --- Many routes ---
 
 
