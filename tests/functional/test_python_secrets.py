@@ -125,7 +125,7 @@ def test_the_mask_changes_only_the_password_in_json_with_a_url_and_an_email_addr
         return [*texts, *map(json.dumps, texts), *(text.replace('"', "'") for text in texts)]
 
     harmless = 'https://api', 'https://api:8443', 'https://api:8443?a=1', 'http://[::1]:80', 'ssh://git@host'
-    passwords = SECRET, '12"34', "it's", 'a",b', 'a@b:c', '{"}'
+    passwords = SECRET, '12"34', "it's", 'a",b', 'a@b:c', '{"}', 'se","cret', "se':'cret", 'se"]7"cret'
     for url, masked in [*((url, url) for url in harmless), *((f'amqp://shop:{password}@host', 'amqp://shop:***@host') for password in passwords)]:
         assert [text_of(aio.Reject(text)) for text in encode(url)] == encode(masked)
         assert describe_error(OSError(encode(url)[0])) == repr(OSError(encode(masked)[0]))
