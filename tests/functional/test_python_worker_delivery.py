@@ -186,3 +186,18 @@ celadon._plain.read_message = lambda *arguments: sys.exit()  # like a signal han
 logging.basicConfig(stream=sys.stdout)
 asyncio.run(main())''').count('before all its messages were settled') == 0
     assert [message.body for queue in ('orders', 'orders.retry') for message in bus.take(queue)] == [b'1']
+
+
+@in_a_loop
+async def test_a_program_may_wait_for_all_tasks_during_a_stop(without_tick, bus):
+    async def handle(event):
+        begun.set()
+        await until(lambda: worker._is_draining)
+
+    begun, before = asyncio.Event(), asyncio.all_tasks()
+    async with aio.connect(bus.url()) as link, link.worker(handle, queue='orders', timeout=10 * PATIENCE_S) as worker:
+        await link.publish('orders', 1)
+        await begun.wait()
+        results = await asyncio.gather(worker.close(), *asyncio.all_tasks() - before, return_exceptions=True)
+    assert not [result for result in results if isinstance(result, BaseException)]
+    assert worker.stats().handled == 1
