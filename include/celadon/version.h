@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The version of these headers, and that of the library that a program runs with. docs/operations/upgrading.md says what stays from one version
+ * The version of these headers, and that of the library that a program runs with. docs/reference/compatibility.md says what stays from one version
  * to the next. */
 #ifndef CELADON_VERSION_H
 #define CELADON_VERSION_H
