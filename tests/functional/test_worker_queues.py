@@ -135,15 +135,14 @@ def test_one_probe_finds_keys_that_do_not_suit_the_exchange(site, kind, keys, ma
 
 @pytest.mark.long
 def test_the_probe_of_an_exchange_keeps_no_channel(site):
-    def start(key):
-        """Returns a function that counts this worker's channels."""
-        user = site.bus.add_user(['.*'] * 3)
-        site.start(url=site.bus.url(user), exchange='amq.topic', keys=[key])
-        return lambda: int(site.bus.broker.evaluate(f'length([C || C <- rabbit_channel:info_all([user]), C == [{{user, <<"{user}">>}}]])'))
+    def count_channels():
+        return int(site.bus.broker.evaluate(f'length([C || C <- rabbit_channel:info_all([user]), C == [{{user, <<"{user}">>}}]])'))
 
-    without_probe = start('order.paid')()
+    user = site.bus.add_user(['.*'] * 3)
+    site.start(url=site.bus.url(user), exchange='amq.topic', keys=['order.paid'])
+    without_probe = count_channels()
     site.stop()
-    count_channels = start('order.*')
+    site.start(url=site.bus.url(user), exchange='amq.topic', keys=['order.*'])
     poll(lambda: count_channels() <= without_probe, 'the same number of channels')
 
 
