@@ -146,6 +146,8 @@ struct cel__driver {
         int (*inspect)(cel_ctx *ctx, void *bus, const char *name, cel_queue_state *ret_state);
         /* As cel_transport_inspect_exchange(). NULL: as a passive declaration, which costs nobody anything. */
         int (*inspect_exchange)(cel_ctx *ctx, void *bus, const char *name);
+        /* As cel__transport_compare_exchange(). NULL: no exchange differs. */
+        int (*compare_exchange)(cel_ctx *ctx, void *bus, const char *name);
         /* As cel_transport_may_bind(). NULL: everybody may. */
         int (*may_bind)(cel_ctx *ctx, void *bus, const char *queue, const char *exchange);
         /* As cel__transport_bind(). NULL: only a declaration binds. */
@@ -228,6 +230,11 @@ int cel__driver_publish(cel_ctx *ctx, const cel__driver *driver, void *bus, cons
  * Owns:   *ret_transport is yours, and takes `bus`.
  * Errors: CEL_ENOMEM: `bus` is still yours. */
 int cel__transport_new(const cel__driver *driver, void *bus, cel__loop *loop, cel_transport **ret_transport);
+
+/* Is the existing exchange a durable topic exchange? The check uses the channel of cel_transport_inspect_exchange().
+ * Waits:  for the broker.
+ * Errors: as that function; CEL_ECONFLICT: the ctx's text names the difference. */
+int cel__transport_compare_exchange(cel_ctx *ctx, cel_transport *transport, const char *name);
 
 /* The driver and the bus behind a transport, for the parts of the library that use them. */
 const cel__driver *cel__transport_driver(const cel_transport *transport);

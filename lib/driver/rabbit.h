@@ -105,6 +105,9 @@ void rabbit_miss_replies(void *bus);                               /* as driver-
 /* As cel_transport_inspect_exchange(). */
 int rabbit_inspect_exchange(cel_ctx *ctx, void *bus, const char *name);
 
+/* As cel__transport_compare_exchange(). */
+int rabbit_compare_exchange(cel_ctx *ctx, void *bus, const char *name);
+
 /* As cel_transport_may_bind(). */
 int rabbit_bind_once(cel_ctx *ctx, void *bus, const cel_queue *binding);
 int rabbit_may_bind(cel_ctx *ctx, void *bus, const char *queue, const char *exchange);

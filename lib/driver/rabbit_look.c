@@ -29,6 +29,18 @@ int rabbit_inspect_exchange(cel_ctx *ctx, void *bus, const char *name)
         return r < 0 ? r : cel__amqp_declare_once(ctx, channel, &exchange);
 }
 
+/* The passive declare keeps the comparison from creating the exchange. */
+int rabbit_compare_exchange(cel_ctx *ctx, void *bus, const char *name)
+{
+        cel__amqp_channel *channel = NULL;
+        int r = rabbit_inspect_exchange(ctx, bus, name);
+
+        if (r >= 0)
+                r = find_channel(ctx, bus, &channel);
+        return r < 0 ? r
+                     : cel__amqp_declare_once(ctx, channel, &(cel_queue){.exchange = name, .durable = true});
+}
+
 int rabbit_bind_once(cel_ctx *ctx, void *bus, const cel_queue *binding)
 {
         cel__amqp_channel *channel;

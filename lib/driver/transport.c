@@ -378,6 +378,18 @@ int cel_transport_inspect_exchange(cel_ctx *ctx, cel_transport *transport, const
                      : cel__transport_leave(ctx, &use, driver->inspect_exchange(ctx, transport->bus, name));
 }
 
+int cel__transport_compare_exchange(cel_ctx *ctx, cel_transport *transport, const char *name)
+{
+        const cel__driver *driver = transport->driver;
+        cel__transport_use use;
+
+        if (!driver->compare_exchange)
+                return 0;
+        int r = cel__transport_enter(ctx, transport, &use);
+        return r < 0 ? r
+                     : cel__transport_leave(ctx, &use, driver->compare_exchange(ctx, transport->bus, name));
+}
+
 int cel_transport_may_bind(cel_ctx *ctx, cel_transport *transport, const char *queue, const char *exchange)
 {
         const cel__driver *driver = transport->driver;

@@ -13,16 +13,12 @@
 
 typedef enum exchange_type { EXCHANGE_TOPIC_OR_UNKNOWN, EXCHANGE_DIRECT, EXCHANGE_OTHER } exchange_type;
 
-/* The passive declare keeps the probe from creating the exchange. */
 static exchange_type probe_exchange(cel_ctx *ctx, const worker *w, const char *name)
 {
         cel__broker_setting setting;
         CEL_WITHIN_MS(ctx, WORKER_INSPECT_MS);
+        int r = cel__transport_compare_exchange(ctx, w->transport, name);
 
-        if (cel__transport_driver(w->transport) != &cel__rabbit_driver ||
-            cel_transport_inspect_exchange(ctx, w->transport, name) < 0)
-                return EXCHANGE_TOPIC_OR_UNKNOWN;
-        int r = queue_declare_exactly(ctx, w->transport, (cel_queue){.exchange = name, .durable = true});
         if (r != CEL_ECONFLICT || !cel__broker_error_setting(cel_ctx_error_text(ctx, r), &setting) ||
             strcmp(setting.name, "type") != 0)
                 return EXCHANGE_TOPIC_OR_UNKNOWN;
