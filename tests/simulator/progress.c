@@ -167,6 +167,23 @@ static int settle_ms_max(unsigned n)
         return is_tolerated(n) ? 2 * RECOVERY_MS : RECOVERY_MS;
 }
 
+/* All tenants whose last request timed out share a few slots without taking turns. So a recovered tenant may wait for a tenant that still hangs. */
+static bool waits_for_hanging_tenant(unsigned n)
+{
+        bool has_timed_out = false;
+
+        for (unsigned route = 0; route < sim.plan.routes_n; route++) {
+                const attempt *last = NULL;
+
+                for (const attempt *a = NULL; (a = attempts_next(a, route));)
+                        if (sim.events[a->event].key == sim.events[n].key &&
+                            (!last || a->ended_ms > last->ended_ms))
+                                last = a;
+                has_timed_out |= last && last->status == 0;
+        }
+        return has_timed_out && sim.tenants[0] == API_HANGING;
+}
+
 void progress_check(cel_ctx *ctx, unsigned n)
 {
         if (n != oldest.event) {
@@ -179,6 +196,11 @@ void progress_check(cel_ctx *ctx, unsigned n)
         /* Two bridges that share a quiet route may never attribute the failures. Only max_age is a bound then, so the API is repaired. */
         if (is_tolerated(n) && sim.plan.bridges_n > 1 && world_now_ms() - oldest.since_ms > RECOVERY_MS)
                 sim.events[n].is_mended = true;
+        if (world_now_ms() - oldest.since_ms > settle_ms_max(n) &&
+            excused(EXCUSE_HANGING_TENANT, waits_for_hanging_tenant(n))) {
+                sim.tenants[0] = API_WELL; /* from now on, the event must progress */
+                oldest.since_ms = world_now_ms();
+        }
         if (world_now_ms() - oldest.since_ms > settle_ms_max(n))
                 fail("progress: event " MARK " is stranded in %s, after %d minutes without a fault", n,
                      ledger_find_queue(n), settle_ms_max(n) / 60000);
