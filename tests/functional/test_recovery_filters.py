@@ -135,9 +135,9 @@ def test_a_replay_does_not_hand_the_dead_letters_own_address_to_a_route(bus, api
     bus.bind_queue(DEAD, 'errors', ['#'], durable=True, arguments=TYPES[kind])
     bus.bind_queue(QUEUE, 'shop', [], durable=True)
     bus.publish(b'{}', exchange='errors', key=f'error.{QUEUE}', properties={'message_id': 'spring'})
-    bus.publish(b'{}', exchange='', key=DEAD, properties={'message_id': 'delayed'}, **DELAYED)
+    bus.publish(b'{}', exchange='errors', key='late', properties={'message_id': 'delayed'}, **DELAYED)
     source = '--queue', DEAD, '--url', bus.url()
-    assert run(*LIST, *source, '--match', 'exchange eq errors')[0] == ['spring']
+    assert run(*LIST, *source, '--match', 'exchange eq errors')[0] == ['spring', 'delayed']
     run('replay', *source)
 
     start_bridge(bridge_config(bus.url(), queue_route(api.url + '/{routing_key}')))
