@@ -167,21 +167,39 @@ static int settle_ms_max(unsigned n)
         return is_tolerated(n) ? 2 * RECOVERY_MS : RECOVERY_MS;
 }
 
-/* All tenants whose last request timed out share a few slots without taking turns. So a recovered tenant may wait for a tenant that still hangs. */
-static bool waits_for_hanging_tenant(unsigned n)
+/* NULL: the route has sent no event of this tenant. */
+static const attempt *find_last_attempt(unsigned key, unsigned route)
 {
-        bool has_timed_out = false;
+        const attempt *last = NULL;
 
-        for (unsigned route = 0; route < sim.plan.routes_n; route++) {
-                const attempt *last = NULL;
+        for (const attempt *a = NULL; (a = attempts_next(a, route));)
+                if (sim.events[a->event].key == key && (!last || a->ended_ms > last->ended_ms))
+                        last = a;
+        return last;
+}
 
-                for (const attempt *a = NULL; (a = attempts_next(a, route));)
-                        if (sim.events[a->event].key == sim.events[n].key &&
-                            (!last || a->ended_ms > last->ended_ms))
-                                last = a;
-                has_timed_out |= last && last->status == 0;
+/* With `isolation_key`, retries do not take turns. A hanging tenant can hold the slots of all tenants whose last request timed out, and a poison
+ * message can get all probes of a quiet tenant. If the event waits for such a rival, repair the API for that rival, and return true. */
+static bool remove_rival(unsigned n)
+{
+        for (unsigned route = 0; route < sim.plan.routes_n && sim.plan.has_tenants; route++) {
+                const attempt *last = find_last_attempt(sim.events[n].key, route);
+
+                if (!last)
+                        continue;
+                event *rival = &sim.events[last->event];
+
+                if (excused(EXCUSE_HANGING_TENANT, last->status == 0 && sim.tenants[0] == API_HANGING)) {
+                        sim.tenants[0] = API_WELL;
+                        return true;
+                }
+                if (excused(EXCUSE_QUIET_TENANT,
+                            !sim.events[n].is_poison && rival->is_poison && !rival->is_mended)) {
+                        rival->is_mended = true;
+                        return true;
+                }
         }
-        return has_timed_out && sim.tenants[0] == API_HANGING;
+        return false;
 }
 
 void progress_check(cel_ctx *ctx, unsigned n)
@@ -196,11 +214,8 @@ void progress_check(cel_ctx *ctx, unsigned n)
         /* Two bridges that share a quiet route may never attribute the failures. Only max_age is a bound then, so the API is repaired. */
         if (is_tolerated(n) && sim.plan.bridges_n > 1 && world_now_ms() - oldest.since_ms > RECOVERY_MS)
                 sim.events[n].is_mended = true;
-        if (world_now_ms() - oldest.since_ms > settle_ms_max(n) &&
-            excused(EXCUSE_HANGING_TENANT, waits_for_hanging_tenant(n))) {
-                sim.tenants[0] = API_WELL; /* from now on, the event must progress */
+        if (world_now_ms() - oldest.since_ms > settle_ms_max(n) && remove_rival(n))
                 oldest.since_ms = world_now_ms();
-        }
         if (world_now_ms() - oldest.since_ms > settle_ms_max(n))
                 fail("progress: event " MARK " is stranded in %s, after %d minutes without a fault", n,
                      ledger_find_queue(n), settle_ms_max(n) / 60000);
