@@ -460,6 +460,8 @@ class Compute:
 
 @pytest.mark.long
 def test_the_examples_of_calls_do_what_is_shown(bus, start_bridge, api):
+    if not bus.takes_transient_queues:
+        pytest.skip("oslo.messaging's server would retry the declaration of its transient queues forever")
     api.respond = lambda request: (200, {'body': '{"price": 12}'}) if (request.path, request.body) == ('/prices', b'{"item": 7}') else 400
     page = re.search(r'^## Calls from HTTP clients\n.*', (ROOT / 'docs/guides/rpc-and-replies.md').read_text(encoding='utf-8'),
                      re.MULTILINE | re.DOTALL)[0]
