@@ -121,6 +121,8 @@ async def test_an_agent_that_starts_after_a_quiet_period_receives_every_fanout_c
         def job(self, ctxt, number):
             heard.append(number)
 
+    if not bus.takes_transient_queues:
+        pytest.skip("oslo.messaging's server would retry the declaration of its transient queues forever")
     transport = oslo_messaging.get_rpc_transport(cfg.CONF, f'celadon+{bus.url()}')
     client = oslo_messaging.get_rpc_client(transport, oslo_messaging.Target(topic='jobs', fanout=True))
     async with aio.connect(bus.url()) as link:
