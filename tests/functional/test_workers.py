@@ -4,6 +4,7 @@
 Scenarios that mostly wait run both workers side by side, each in its own virtual host."""
 
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -371,13 +372,18 @@ def test_the_workers_continue_after_a_restart_of_the_broker(start_sites, restart
 @pytest.mark.brokers
 def test_40_consumer_timeouts_and_a_stop_lose_nothing(start_sites, restartable_broker):
     """Each timeout counts as a delivery, and RabbitMQ 4 has a default limit of 20."""
+    def has_timed_out(site, count, polls):
+        if next(polls) % 20 == 0:
+            site.publish(1)  # RabbitMQ 4.3 can miss a timeout until the queue's next operation
+        return site.count_lines('TRANSPORT-CHANNEL-CLOSED', 'TRANSPORT-CONSUMER-CANCELLED') >= count
+
     with short_consumer_timeout(restartable_broker):
         sites = start_sites()
         for site in sites:
             site.api.behave(faults.answer_with(503))
             site.publish(3 * CONCURRENCY)
         for count, site in itertools.product(range(1, 41), sites):
-            poll(lambda site=site, count=count: site.count_lines('TRANSPORT-CHANNEL-CLOSED', 'TRANSPORT-CONSUMER-CANCELLED') >= count, 'a timeout')
+            poll(functools.partial(has_timed_out, site, count, itertools.count(1)), 'a timeout')
         for site in sites:
             site.stop()
     for site in sites:
