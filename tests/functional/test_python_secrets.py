@@ -4,6 +4,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import itertools
 import json
 import logging
 import sys
@@ -125,10 +126,20 @@ def test_the_mask_changes_only_the_password_in_json_with_a_url_and_an_email_addr
         return [*texts, *map(json.dumps, texts), *(text.replace('"', "'") for text in texts)]
 
     harmless = 'https://api', 'https://api:8443', 'https://api:8443?a=1', 'http://[::1]:80', 'ssh://git@host'
-    passwords = SECRET, '12"34', "it's", 'a",b', 'a@b:c', '{"}', 'se","cret', "se':'cret", 'se"]7"cret'
+    passwords = SECRET, '12"34', "it's", 'a",b', 'a@b:c', '{"}', 'se","cret', "se':'cret", 'se"]7"cret', '12","x', 'a@b","c', '12#ab', '12?ab'
     for url, masked in [*((url, url) for url in harmless), *((f'amqp://shop:{password}@host', 'amqp://shop:***@host') for password in passwords)]:
         assert [text_of(aio.Reject(text)) for text in encode(url)] == encode(masked)
         assert describe_error(OSError(encode(url)[0])) == repr(OSError(encode(masked)[0]))
+
+
+@pytest.mark.parametrize('embed', [str, 'cannot use "{}"'.format, 'queue "a": {}'.format, lambda url: repr([url]),
+                                   lambda url: json.dumps({'url': url, 'email': 'ann@shop'}, separators=(',', ':'))],
+                         ids=['alone', 'quoted', 'after-quotes', 'repr', 'json'])
+def test_no_combination_of_delimiters_in_a_password_escapes_the_mask(embed):
+    for pieces in itertools.product(['12', 'x', '@', '#', ':', '\\', '"', '","', "':'"], repeat=3):
+        error = OSError(embed(f'amqp://shop:{"".join(pieces)}@host'))
+        assert '://shop:***@host' in text_of(error)
+        assert '://shop:***@host' in describe_error(error)
 
 
 @in_a_loop
