@@ -5,6 +5,7 @@ import io
 import json
 import os
 import platform
+import re
 import shutil
 import subprocess
 import tarfile
@@ -71,6 +72,14 @@ def test_a_release_lists_what_is_in_it_and_is_the_same_each_time(tree):
     assert inside == {'gz': ['libssl-dev 3.0+x'], 'whl': ['libssl-dev 3.0+x'], 'deb': [], 'tar': ['libc6 2.36-9', 'libuv1 1.44']}
     assert [build['components'][0]['purl'] for build in listed['formulation']] == ['pkg:deb/debian/gcc@4%3A12', 'pkg:deb/debian/gcc@4%3A13']
     assert files['UPGRADE.md'].startswith(b'# Upgrade to Celadon ') and b'\n1. ' in files['UPGRADE.md']
+
+
+def test_the_upgrade_steps_include_the_downgrade_and_name_each_linked_page(tree):
+    steps = release(tree)[2]['UPGRADE.md'].decode()
+    pages = re.findall(r' \(`(\S+\.md)`\)', steps)
+    assert '\n## Downgrades\n' in steps and '](' not in steps
+    assert {'docs/operations/older-releases.md', 'CHANGELOG.md'} <= set(pages)
+    assert [page for page in pages if not (ROOT / page).exists()] == []
 
 
 def test_what_is_not_committed_is_not_released(tree):
