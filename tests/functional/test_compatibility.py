@@ -13,7 +13,7 @@ from parts.python_service import PYTHON, driver_environment
 
 pytestmark = pytest.mark.long
 
-FAILURES = {'/rejected': 422, '/delayed': (503, {'Retry-After': '600'}), '/blocked': 422}
+FAILURES = {'/rejected': 422, '/delayed': (503, {'Retry-After': '600'}), '/blocked': 422, '/rpc/-/1.0/unknown': 404}
 QUEUES = 'good', 'rejected', 'delayed', 'blocked'
 READS = ['/', '/livez', '/startupz', '/readyz', '/metrics', '/status?queues=now', '/routes', '/routes?route=g*&state=runs&sort=dead&limit=1', '/config',
          '/failures', '/failed-events', '/loglevel', '/routes/inbound', '/routes/good', '/routes/missing', *(f'/events/{name}-1' for name in QUEUES)]
@@ -25,7 +25,11 @@ COMMANDS = [
     'bus ls', 'bus check', 'bus publish spare EVENT', 'bus show spare', 'bus move spare orders', 'bus get orders', 'bus purge orders', 'bus vacuum',
     'bus delete spare', 'notify order.paid {}', 'bridge send CONFIG EVENT --route good',
     'bridge dead-letters purge CONFIG --key rejected-2 --yes', 'bridge replay CONFIG', 'bridge check EVENT', 'bridge check --no-such-flag',
+    'doctor CONFIG', 'bridge doctor CONFIG', 'call price --topic shop', 'call unknown --topic shop', 'cast price --topic shop',
+    'ping --topic shop --server first',
 ]
+LISTENERS = {'bridge tail CONFIG --route good --count 1': 'bridge send CONFIG EVENT --route good', 'listen --pool copies --count 1': 'notify order.paid {}'}
+NEED_URL = 'bus', 'notify', 'listen', 'call', 'cast', 'ping'
 
 
 def members(value, path=''):
@@ -48,17 +52,38 @@ def observe_response(admin, method, path, body=None):
     return {f'{method} {path}: {fact}' for fact in facts}
 
 
+def command_line(executable, command, files, bus):
+    words = [files.get(word, word) for word in command.split()] + ['--url', bus.url()] * command.startswith(NEED_URL)
+    return [executable, *words, '--json']
+
+
+def describe_result(command, status, output):
+    return {f'{command}: {fact}' for fact in (f'exit status {status}', *members(list(map(json.loads, output.splitlines()))))}
+
+
 def observe_command(executable, command, files, bus):
-    words = [files.get(word, word) for word in command.split()] + ['--url', bus.url()] * command.startswith(('bus', 'notify'))
-    done = subprocess.run([executable, *words, '--json'], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(command_line(executable, command, files, bus), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S,
+                          check=False)
     assert (done.returncode == 64) == ('no-such-flag' in command), command
-    return {f'{command}: {fact}' for fact in (f'exit status {done.returncode}', *members(list(map(json.loads, done.stdout.splitlines()))))}
+    return describe_result(command, done.returncode, done.stdout)
+
+
+def observe_listener(executable, command, files, bus):
+    listener = process.spawn(command_line(executable, command, files, bus), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    try:
+        assert process.wait_readable(listener.stderr, PATIENCE_S) and listener.stderr.readline() == 'listening\n'
+        observe_command(executable, LISTENERS[command], files, bus)
+        output, _ = listener.communicate(timeout=PATIENCE_S)
+    finally:
+        process.end(listener)
+    return describe_result(command, listener.returncode, output)
 
 
 def make_config(bus, api, port):
     routes = {name: {'name': name, 'from': {'binding': {'exchange': 'amq.topic', 'keys': [name], 'queue': name}}, 'to': {'url': f'{api.url}/{name}'},
                      'backoff': {'base': '10m', 'cap': '10m'}} for name in QUEUES}
     routes['blocked'] |= {'order': 'key', 'order_key': '{json:/account}', 'strict': True, 'delivery_limit': 'none'}
+    routes['rpc'] = {'name': 'rpc', 'from': {'rpc': {'topic': 'shop', 'server': 'first'}}, 'to': {'url': f'{api.url}/rpc'}}
     inbound = {'name': 'inbound', 'from': {'http': '/orders'}, 'to': {'queue': 'orders'}, 'max_message': '1KiB'}
     return entry_config(bus.url(), *routes.values(), inbound, port=port, park={'ladder': ['10m']}, admin={'listen': f'127.0.0.1:{process.free_port()}'})
 
@@ -87,6 +112,7 @@ def observe(executable, folder):
         seen.admin = {fact for path in READS for fact in observe_response(admin, 'GET', path)}
         seen.metrics = {(name, label) for name, labels in admin.metrics() for label in ('', *dict(labels))}
         seen.commands = {fact for command in COMMANDS for fact in observe_command(executable, command, files, bus)}
+        seen.commands |= {fact for command in LISTENERS for fact in observe_listener(executable, command, files, bus)}
         seen.admin |= {fact for path, body in CHANGES.items() for fact in observe_response(admin, 'POST', path, body)}
     return seen
 
@@ -107,7 +133,8 @@ def test_the_admin_api_keeps_its_paths_methods_and_members(released, current):
 
 
 def test_commands_keep_their_exit_statuses_and_members(released, current):
-    assert 'bus ls: [].ready: number' in released.commands
+    assert {'bus ls: [].ready: number', 'call price --topic shop: [].result', 'call unknown --topic shop: [].error',
+            'bridge tail CONFIG --route good --count 1: [].body: str'} <= released.commands
     assert not sorted(released.commands - current.commands)
 
 
