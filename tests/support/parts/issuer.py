@@ -84,7 +84,7 @@ class Keystone:
             json.dump(what, file)
         self._uwsgi = process.spawn(
             ['uwsgi', '--plugin', 'python3', '--wsgi-file', KEYSTONE, '--need-app', '--http-socket', self.url.split('/')[2],
-             '--processes', '1', '--threads', '4', '--lazy-apps'],
+             '--processes', '1', '--lazy-apps'],  # no threads: oslo.log uses eventlet's lock, which can deadlock native threads
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, errors='replace',
             env={'PATH': '/usr/sbin:/usr/bin:/sbin:/bin', 'CELADON_KEYSTONE': self._folder})
         process.follow(self._uwsgi.stderr, self._take_line)
