@@ -217,7 +217,7 @@ def test_requests_that_are_repeated_after_a_kill_do_no_harm(site):
     with site.run_bridges() as bridges:
         batch.check_effects(requests=2)
         assert site.settle(bridges) == {'power': EVENTS}
-    assert set(batch.count_requests()) == {2}
+        assert set(batch.count_requests()) == {2}
 
 
 def test_events_wait_while_keystone_and_the_apis_are_down(site):
