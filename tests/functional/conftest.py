@@ -95,6 +95,16 @@ def restartable_broker(broker):
 
 
 @pytest.fixture
+def quick_dead_lettering(broker):
+    """RabbitMQ retries a message that it could not dead-letter after this timeout, by default three minutes."""
+    setting = 'rabbit, dead_letter_worker_publisher_confirm_timeout'
+    before = broker.evaluate(f'element(2, application:get_env({setting}))')
+    broker.change(f'application:set_env({setting}, 5000)')
+    yield
+    broker.change(f'application:set_env({setting}, {before})')
+
+
+@pytest.fixture
 def bus(request, tmp_path):
     """A vhost of RabbitMQ; for a test that is marked `on_both_buses` once more a bus in a file, `on_all_buses` also one in memory."""
     kind = getattr(request, 'param', 'rabbit')

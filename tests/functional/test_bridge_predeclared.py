@@ -115,16 +115,6 @@ def test_a_missing_dead_letter_queue_is_an_error_only_if_the_bridge_cannot_decla
     assert done.returncode == 0 and 'missing' not in done.stderr
 
 
-@pytest.fixture
-def quick_dead_lettering(broker):
-    """RabbitMQ retries a message that it could not dead-letter after this timeout, by default three minutes."""
-    setting = 'rabbit, dead_letter_worker_publisher_confirm_timeout'
-    before = broker.evaluate(f'element(2, application:get_env({setting}))')
-    broker.change(f'application:set_env({setting}, 5000)')
-    yield
-    broker.change(f'application:set_env({setting}, {before})')
-
-
 @pytest.mark.long
 @pytest.mark.usefixtures('quick_dead_lettering')
 @pytest.mark.parametrize('kind, name, log_id', [
