@@ -94,6 +94,7 @@ def consumer_under_repair(bus, api, start_bridge, url):
     control('stop')
     bus.close_connections()
     bridge.wait_log('TRANSPORT-NOT-RESTORED')
+    bridge.log.first(lambda line: line.id == 'TRANSPORT-DOWN' and 'INTERNAL_ERROR' in line.text, what="the consumer's connection error")
     poll(lambda: is_up(':publish') and is_up(':consume'), 'both connections')
     yield bridge
     control('restart')
