@@ -7,8 +7,10 @@
  * event have separate counts. In doubt an attempt counts, so the check never fails a correct bridge. */
 #include "simulation.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <time.h>
 
 /* The defaults and limits of the manual. */
 enum {
@@ -180,6 +182,19 @@ static bool is_allowed(const instance *from, unsigned n, unsigned route, const c
                 return has_grown_old(n, route);
         return strcmp(reason, "order_blocked") == 0 && sim.plan.is_ordered &&
                (has_blocked_too_long(n, world_now_ms()) || has_failing_key(from, n));
+}
+
+int64_t dead_letters_read_time_ms(unsigned n, const cel_headers *headers)
+{
+        cel_auto_free char *dead_at = NULL;
+        const char *fraction = NULL;
+        struct tm time = {0};
+
+        if (cel_headers_get_str(headers, "x-celadon-dead-at", &dead_at) == 0)
+                fraction = strptime(dead_at, "%Y-%m-%dT%H:%M:%S.", &time);
+        if (!fraction)
+                fail("the dead letter of " MARK " has no valid x-celadon-dead-at", n);
+        return timegm(&time) * 1000 + strtol(fraction, NULL, 10);
 }
 
 void dead_letters_check(const instance *from, unsigned n, const cel_message *letter)

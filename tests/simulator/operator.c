@@ -16,7 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <time.h>
 
 #define OUTPUT_FILE "output.jsonl"
 #define EDITED_FILE "edited.jsonl"
@@ -87,19 +86,13 @@ static letter *add_letter(command *c, const letter *l)
 /* Find the dead letter among the command's letters, or add it. */
 static letter *note_letter(command *c, unsigned n, const cel_headers *headers)
 {
-        letter l = {.event = n};
-        struct tm time = {0};
+        letter l = {.event = n, .dead_ms = dead_letters_read_time_ms(n, headers)};
 
         copy_header(headers, "x-celadon-route", l.route, sizeof(l.route));
         copy_header(headers, "x-celadon-reason", l.reason, sizeof(l.reason));
         copy_header(headers, "x-celadon-dead-at", l.dead_at, sizeof(l.dead_at));
         copy_header(headers, "x-celadon-idempotency-key", l.key, sizeof(l.key));
         cel_headers_get_int(headers, "x-celadon-status", &l.status);
-        const char *fraction = strptime(l.dead_at, "%Y-%m-%dT%H:%M:%S.", &time);
-
-        if (!fraction)
-                fail("a command reads " MARK ", which is not a dead letter with a time", n);
-        l.dead_ms = timegm(&time) * 1000 + strtol(fraction, NULL, 10);
         for (letter *known = c->letters; known && known < c->letters + c->letters_n; known++)
                 if (known->event == n && known->dead_ms == l.dead_ms && known->status == l.status &&
                     strcmp(known->route, l.route) == 0 && strcmp(known->key, l.key) == 0)

@@ -517,6 +517,9 @@ bool dead_letters_is_final(int status);
 /* A bridge publishes event `n` as a dead letter. */
 void dead_letters_check(const instance *from, unsigned n, const cel_message *letter);
 
+/* The header x-celadon-dead-at, in milliseconds since 1970. */
+int64_t dead_letters_read_time_ms(unsigned n, const cel_headers *headers);
+
 /* --- operator.c ------------------------------------------------------------------------------- */
 
 /* Run a random dead-letter command, unless a command runs already. A command is stopped or killed after `ms`. */

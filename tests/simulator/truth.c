@@ -4,6 +4,8 @@
  * again, and an API that reads `X-Celadon-Maybe-Delivered: 0` may skip its search for a duplicate. */
 #include "simulation.h"
 
+#include "base/wall_clock.h"
+
 /* A message carries only its own history, so a bridge cannot know what has become of a duplicate. A redelivery duplicates an event that is
  * being parked. */
 static bool may_have_two_messages(const event *e)
@@ -42,13 +44,17 @@ void truth_check_request(const request *rq)
                              *n);
 }
 
-/* A bridge cannot recall a dead letter that is on its way while the API processes a redelivery of the event. */
-static bool may_be_overtaken_letter(unsigned n, unsigned route)
+/* A bridge cannot recall a dead letter that is on its way while the API processes a redelivery of the event.
+ * A resource alarm or a stalled connection can hold the dead letter during several redeliveries. */
+static bool may_be_overtaken_letter(unsigned n, unsigned route, const cel_message *letter)
 {
         const event *e = &sim.events[n];
+        int64_t age_ms = cel__wall_clock_ns() / CEL_NS_PER_MS - dead_letters_read_time_ms(n, letter->headers);
+        int64_t written_ms = world_now_ms() - age_ms;
 
         for (const attempt *a = NULL; (a = attempts_next(a, route));)
-                if (a->event == n && a->status == 200 && a->began_ms < e->last_given_ms)
+                if (a->event == n && a->status == 200 && a->began_ms < e->last_given_ms &&
+                    a->began_ms <= written_ms)
                         return false;
         return excused(EXCUSE_OVERTAKEN, e->was_redelivered);
 }
@@ -59,7 +65,7 @@ void truth_check_dead_letter(unsigned n, unsigned route, const cel_message *lett
 
         cel_headers_get_json(letter->headers, "x-celadon-maybe-delivered", &is_maybe_delivered);
         if (!json_is_true(is_maybe_delivered) && was_processed(n, route) &&
-            !may_be_overtaken_letter(n, route))
+            !may_be_overtaken_letter(n, route, letter))
                 fail("truth: the API has processed " MARK
                      ", whose dead letter has x-celadon-maybe-delivered: false",
                      n);
