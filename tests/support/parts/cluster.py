@@ -97,6 +97,14 @@ class ClusterVhost(Vhost):
         with self.channel() as channel:
             return channel.queue_declare(queue_name, passive=True).message_count
 
+    def restart_leader(self, queue_name):
+        """Cause an election, as a restart of the leader's node does, but keep that node's client connections."""
+        self.broker.change(
+            f'fun() -> {{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{self.name}">>, queue, <<"{queue_name}">>)), '
+            '{Name, _} = amqqueue:get_pid(Queue), {ok, _, Leader} = ra:members({Name, node()}, infinity), '
+            'ok = ra:stop_server(quorum_queues, Leader), ok = ra:restart_server(quorum_queues, Leader), '
+            '{ok, _, _} = ra:members(Leader, infinity), ok end()')
+
     def leader(self, queue_name):
         """The node that leads a quorum queue."""
         name = self.broker.evaluate(

@@ -17,7 +17,7 @@ from collections import Counter, namedtuple
 
 import amqp
 
-from . import process
+from . import process, releases
 from .proxy import AmqpProxy, cut_before, hold
 from .rabbitmq import PASSWORD, USER
 from .recovery_queue import BYTES_MAX, PREFETCH_MAX, TYPES, RecoveryQueue, small_program
@@ -268,6 +268,13 @@ class Sequence(contextlib.ExitStack):
         self.queue.wait_until_ready()
         self.require_first('remaining', self.queue.take(self.queue.name, len(self.queue.ids)), self.queue.ids)
 
+    def restore_cluster(self):
+        """Older brokers requeue the messages of a lost node's cancelled consumers only after an election: docs/operations/rabbitmq.md#node-failures."""
+        needs_election = not self.node.is_running() and self.node.version != releases.NEWEST
+        self.cluster.mend()
+        if needs_election:
+            self.bus.restart_leader(self.queue.name)
+
     def crash_and_audit(self, fault):
         """A crash can duplicate dead letters, and a killed command cannot warn."""
         verb = self.random.choice(['list', 'replay', 'replay', 'purge'])
@@ -275,7 +282,7 @@ class Sequence(contextlib.ExitStack):
         self.refill()
         result = self.run(WORDS[verb] + flags_of(selection) + ['--rate', '500'] * (verb == 'replay'), Conditions(fault=fault))
         if self.loses_node:
-            self.cluster.mend()
+            self.restore_cluster()
         purged, replayed, kept = ids_of(result.lines) * (verb == 'purge'), [], []
 
         def is_complete():
