@@ -35,6 +35,7 @@ static struct {
         world_server server;
         void *arg; /* borrowed */
         cel__list parties;
+        party first;
         party *working; /* borrowed; see world_party() */
         int result;     /* of the first party */
 } world;
@@ -345,10 +346,9 @@ static void keep_result(party *first, int result)
 
 int world_run(const char *name, cel_task_fn fn, void *arg)
 {
-        party first = {.on_end = keep_result};
-
-        snprintf(first.name, sizeof(first.name), "%s", name);
-        world_join(&first, fn, arg);
+        world.first = (party){.on_end = keep_result};
+        snprintf(world.first.name, sizeof(world.first.name), "%s", name);
+        world_join(&world.first, fn, arg);
         while (!cel__list_empty(&world.parties))
                 step_world();
         return world.result;
