@@ -18,7 +18,7 @@ BURST = 40
 
 
 def declare_destination(own):
-    definitions = re.search(r"<<'END'\n(.*?)^END$", PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[1]
+    definitions = re.search(r"<<'END' &&\n(.*?)^END$", PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[1]
     import_definitions(own, json.loads(definitions.replace('shop', own.name)))
 
 

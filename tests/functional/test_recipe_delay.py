@@ -19,7 +19,7 @@ DELAY_S, BURST = 1, 20
 
 def import_delay_queue(bus):
     """Returns the queue's name."""
-    definitions = json.loads(re.search(r"<<'END'\n(.*?)^END$", RECIPE, re.MULTILINE | re.DOTALL)[1])
+    definitions = json.loads(re.search(r"<<'END' &&\n(.*?)^END$", RECIPE, re.MULTILINE | re.DOTALL)[1])
     queue, = definitions['queues']
     queue['vhost'] = bus.name
     queue['arguments']['x-message-ttl'] = DELAY_S * 1000
