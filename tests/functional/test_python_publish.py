@@ -165,7 +165,7 @@ def test_each_request_to_django_under_gunicorn_publishes_once(bus, url, options,
             return client.getresponse().status
 
     with socket.create_server(('127.0.0.1', 0)) as listener, ThreadPoolExecutor(8) as clients:
-        command = [*PYTHON, '-B', '-m', 'gunicorn', '--bind', f'fd://{listener.fileno()}', '--workers', '2', *options.split(), 'django_shop']
+        command = [*PYTHON, '-B', '-m', 'gunicorn', '--bind', f'fd://{listener.fileno()}', '--workers', '2', *options.split(), 'django_shop_wsgi']
         server = process.spawn(command, cwd=FOLDER, pass_fds=[listener.fileno()], env={**driver_environment(), 'BROKER_URL': url})
         try:
             assert set(clients.map(order, range(100))) == {201}

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A Django site that publishes an event when it is loaded, and an event after the transaction of each request."""
+"""A Django site that publishes an event after the transaction of each request."""
 
 import os
 
@@ -24,4 +24,3 @@ settings.configure(ROOT_URLCONF=__name__, SECRET_KEY='test', USE_I18N=False,
                    DATABASES={'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}})
 urlpatterns = [path('orders/<int:number>', order)]
 application = get_wsgi_application()
-celadon.publish(URL, 'orders', 'loaded')
