@@ -16,6 +16,7 @@ class Certificates:
         self.ca = os.path.join(folder, 'ca.crt')
         self._ca_key = os.path.join(folder, 'ca.key')
         self._openssl('req', '-x509', '-newkey', *KEY, '-days', '2', '-subj', '/CN=Celadon test CA',
+                      '-addext', 'keyUsage=critical,keyCertSign,cRLSign',  # Python 3.13 requires this extension
                       '-keyout', self._ca_key, '-out', self.ca)
 
     def server(self, name, days=2, age_days=0):
