@@ -20,7 +20,8 @@ echo $SOURCE_DATE_EPOCH >build/deb/celadon_{0}.deb
 printf 'Installed-Build-Depends:\\n gcc (= 4:{0})\\n' >build/deb/celadon.buildinfo
 """
 PORTABLE = 'mkdir -p build/portable; printf "libssl-dev\\t3.0+x\\tApache-2.0\\n" >build/portable/parts; echo {0} >build/{0}; echo build/{0}\n'
-TOOLS = {'deb': DEB.format(12), 'test-debian': DEB.format(13).replace('build/deb', 'other/celadon/build/deb'), 'debian-root': 'echo "$PWD/other"\n',
+TOOLS = {'deb': DEB.format(12), 'test-debian': DEB.format(13).replace('build/deb', 'other/celadon-checkout/build/deb'),
+         'debian-root': 'echo "$PWD/other"\n',
          'archive': PORTABLE.format('celadon.tar.gz'), 'wheel': PORTABLE.format('celadon.whl'), 'image': 'cp image.tar build/celadon-image.tar\n'}
 
 pytestmark = pytest.mark.skipif(platform.freedesktop_os_release().get('VERSION_CODENAME') != 'bookworm', reason='releases are made on Debian 12')
