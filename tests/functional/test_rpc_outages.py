@@ -128,7 +128,10 @@ def test_casts_wait_for_a_server_that_comes_back_a_little_later(restartable_brok
         restartable_broker.stop()
         casts = [caller.begin('note', {'text': f'cast {number}'}, do='cast') for number in range(20)]
         known = len(caller.log)
+        # The caller resends casts for 3 s after its reconnect. A busy broker accepts connections seconds before start() returns.
+        caller.suspend()
         restartable_broker.start()
+        caller.resume()
         caller.log.first(lambda line: 'TRANSPORT-UP' in line and ':publish:' in line, known)
         server.resume()
         assert all(caller.finish(cast) == Outcome() for cast in casts)

@@ -230,6 +230,12 @@ class CCaller:
         self._process.kill()
         self._process.wait()
 
+    def suspend(self):
+        process.suspend(self._process)
+
+    def resume(self):
+        process.resume(self._process)
+
     def close(self):
         if self._process.returncode is None:
             self._process.stdin.close()
