@@ -9,7 +9,7 @@ import shlex
 import pytest
 
 from parts import Ledger, RabbitMQ, bridge_config, poll
-from parts.definitions import import_definitions
+from parts.definitions import import_definitions, recipe_definitions
 from parts.rabbitmq import PASSWORD
 
 PAGE = pathlib.Path(__file__).parents[2] / 'docs/operations/permissions.md'
@@ -18,7 +18,7 @@ BURST = 40
 
 
 def declare_destination(own):
-    definitions = re.search(r"<<'END' &&\n(.*?)^END$", PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[1]
+    definitions = recipe_definitions(PAGE.read_text(encoding='utf-8'))
     import_definitions(own, json.loads(definitions.replace('shop', own.name)))
 
 

@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from parts import Ledger, poll
+from parts.definitions import recipe_definitions
 
 PAGE = pathlib.Path(__file__).parents[2] / 'docs/guides/common-tasks.md'
 RECIPE = re.search(r'^### Delay delivery$.*?(?=^##)', PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[0]
@@ -19,7 +20,7 @@ DELAY_S, BURST = 1, 20
 
 def import_delay_queue(bus):
     """Returns the queue's name."""
-    definitions = json.loads(re.search(r"<<'END' &&\n(.*?)^END$", RECIPE, re.MULTILINE | re.DOTALL)[1])
+    definitions = json.loads(recipe_definitions(RECIPE))
     queue, = definitions['queues']
     queue['vhost'] = bus.name
     queue['arguments']['x-message-ttl'] = DELAY_S * 1000

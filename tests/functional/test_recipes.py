@@ -19,6 +19,7 @@ import uuid
 import pytest
 
 from parts import Admin, Certificates, Feed, Publisher, documented_config, process, run_program
+from parts.definitions import recipe_definitions
 from parts.rabbitmq import connect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -305,7 +306,7 @@ def test_workflows_are_started_by_the_bridge_and_by_the_old_event_sources_again(
 def test_several_bridges_keep_the_order_of_each_key(bus, api, start_bridge):
     """Two parts, and a second bridge for one of them, which takes over."""
     page = 'docs/operations/scaling.md'
-    definitions = re.search(r"<<'END' &&\n(.*?)^END$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)[1].replace('"vhost": "/"', f'"vhost": "{bus.name}"')
+    definitions = recipe_definitions((ROOT / page).read_text()).replace('"vhost": "/"', f'"vhost": "{bus.name}"')
     answer = bus.broker.evaluate(f'rabbit_definitions:import_raw(base64:decode("{base64.b64encode(definitions.encode()).decode()}"))')
     assert answer == 'ok'
     config = documented_config(page, bus.url(), api.url)

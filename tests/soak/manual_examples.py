@@ -11,6 +11,7 @@ import re
 import yaml
 
 from parts import declare_as_service, process
+from parts.definitions import recipe_definitions
 from parts.production import ROOT, manual_permissions
 
 SECRET = 'whsec_' + 'c2Vj/mV+' * 4  # for every password, token and signature
@@ -129,6 +130,6 @@ class Installation:
             if 'queue' in source and source['queue'] not in own_queues:
                 channel.queue_declare(source['queue'], durable=True, auto_delete=False, arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 10**9})
             if not exchange.startswith('amq.') and not source['binding'].get('declare_exchange'):
-                printed = re.search(r"\.json <<'END' &&\n(.*?)\nEND", self._page, re.DOTALL)
-                definition = next((item for item in json.loads(printed[1])['exchanges'] if item['name'] == exchange), {}) if printed else {}
+                printed = recipe_definitions(self._page)
+                definition = next((item for item in json.loads(printed)['exchanges'] if item['name'] == exchange), {}) if printed else {}
                 channel.exchange_declare(exchange, definition.get('type', 'topic'), durable=True, auto_delete=False, arguments=definition.get('arguments'))

@@ -3,6 +3,7 @@
 
 import base64
 import json
+import re
 import subprocess
 
 from .bridge import program
@@ -19,6 +20,12 @@ def printed_definitions(config, *flags):
     done = run_definitions(config, *flags)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
+
+
+def recipe_definitions(page):
+    """The JSON text that the first recipe of a manual page writes for an import, or None."""
+    found = re.search(r"\.json <<'END' &&\n(.*?)^END$", page, re.MULTILINE | re.DOTALL)
+    return found and found[1]
 
 
 def import_definitions(bus, definitions):
