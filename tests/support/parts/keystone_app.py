@@ -6,8 +6,10 @@ the models say, which takes a second; the migrations take ten.
 """
 
 import base64
+import contextlib
 import json
 import os
+import sqlite3
 
 FOLDER = os.environ['CELADON_KEYSTONE']
 CONFIG = f"""\
@@ -38,6 +40,9 @@ def _write_files():
     with open(path, 'w', encoding='utf-8') as file:
         file.write(CONFIG)
     os.environ['OS_KEYSTONE_CONFIG_FILES'] = path
+    # Without a write-ahead log, an open read transaction of Keystone makes a later commit fail with "database is locked".
+    with contextlib.closing(sqlite3.connect(os.path.join(FOLDER, 'keystone.db'))) as database:
+        database.execute('PRAGMA journal_mode = WAL')
 
 
 _write_files()
