@@ -11,12 +11,13 @@ import pytest
 
 from oracle import notification
 from parts import Api, Bridge, bridge_config, process, program, route, start_services
-from parts.releases import Unavailable
+from parts.releases import HERE, Unavailable
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 ENTER = 'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && exec chroot --userspec=65534:65534 "$0" "$@"'
 
-pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason='only root can enter another system')]
+pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0, reason='only root can enter another system'),
+              pytest.mark.skipif(HERE != 'bookworm', reason='the archive is built on Debian 12')]
 
 
 class Elsewhere(Bridge):
