@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The recipe "Delay delivery" of the common tasks, with a delay of one second."""
 
-import base64
 import json
 import pathlib
 import re
@@ -11,7 +10,7 @@ import pytest
 import yaml
 
 from parts import Ledger, poll
-from parts.definitions import recipe_definitions
+from parts.definitions import import_definitions, recipe_definitions
 
 PAGE = pathlib.Path(__file__).parents[2] / 'docs/guides/common-tasks.md'
 RECIPE = re.search(r'^### Delay delivery$.*?(?=^##)', PAGE.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[0]
@@ -24,7 +23,7 @@ def import_delay_queue(bus):
     queue, = definitions['queues']
     queue['vhost'] = bus.name
     queue['arguments']['x-message-ttl'] = DELAY_S * 1000
-    bus.broker.change(f'rabbit_definitions:import_raw(base64:decode("{base64.b64encode(json.dumps(definitions).encode()).decode()}"))')
+    import_definitions(bus, definitions)
     return queue['name']
 
 

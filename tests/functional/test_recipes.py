@@ -19,7 +19,7 @@ import uuid
 import pytest
 
 from parts import Admin, Certificates, Feed, Publisher, documented_config, process, run_program
-from parts.definitions import recipe_definitions
+from parts.definitions import import_definitions, recipe_definitions
 from parts.rabbitmq import connect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -307,8 +307,7 @@ def test_several_bridges_keep_the_order_of_each_key(bus, api, start_bridge):
     """Two parts, and a second bridge for one of them, which takes over."""
     page = 'docs/operations/scaling.md'
     definitions = recipe_definitions((ROOT / page).read_text()).replace('"vhost": "/"', f'"vhost": "{bus.name}"')
-    answer = bus.broker.evaluate(f'rabbit_definitions:import_raw(base64:decode("{base64.b64encode(definitions.encode()).decode()}"))')
-    assert answer == 'ok'
+    import_definitions(bus, json.loads(definitions))
     config = documented_config(page, bus.url(), api.url)
     first, spare, other = (start_bridge(config.replace('orders-1', f'orders-{part}')).ready() for part in (1, 1, 2))
     customers = [f'customer-{number}' for number in range(40)]
