@@ -85,7 +85,7 @@ def newest_bus(newest_broker):
 
 
 @pytest.fixture
-def restartable_broker(broker):
+def restartable_broker(broker, quick_dead_lettering):
     """The broker for a test that stops and kills it: no other test uses it meanwhile. If the test fails, what it logged is in the report."""
     begun = len(broker.log())
     yield broker
@@ -96,12 +96,10 @@ def restartable_broker(broker):
 
 @pytest.fixture
 def quick_dead_lettering(broker):
-    """RabbitMQ retries a message that it could not dead-letter after this timeout, by default three minutes."""
-    setting = 'rabbit, dead_letter_worker_publisher_confirm_timeout'
-    before = broker.evaluate(f'element(2, application:get_env({setting}))')
-    broker.change(f'application:set_env({setting}, 5000)')
+    """Other tests keep RabbitMQ's default, so that a binding which the bridge declares too late makes those tests fail."""
+    broker.set_quick_dead_lettering()
     yield
-    broker.change(f'application:set_env({setting}, {before})')
+    broker.set_quick_dead_lettering(False)
 
 
 @pytest.fixture

@@ -260,6 +260,8 @@ def test_the_loss_of_a_clusters_node_under_load_loses_nothing(api, start_bridge,
         api.answered.wait_for(len(api.answered) + 200)
 
     with Cluster(version=releases.NEWEST, frugal=True) as cluster:
+        for node in cluster.nodes:
+            node.set_quick_dead_lettering()
         bus = cluster.vhost()
         bus.bind_queue('celadon', durable=True, arguments={'x-queue-type': 'quorum'})
         books = Ledger(bus, parks=PARKS)

@@ -39,7 +39,15 @@ def test_the_bridge_goes_on_when_a_newer_broker_takes_the_place_of_an_old_one(br
     """RabbitMQ 4 does not start on the data of 3.10. So the new one has the old one's address and definitions, and messages follow."""
     if broker.version in (None, releases.OLDEST):
         pytest.skip('this run has no newer RabbitMQ')
+
+    def move_and_check(source, target):
+        """The queues can be empty while the restarted broker still holds expired messages."""
+        move_messages(source, target)
+        delivered = {request.key for request in api.answered.items() if request.status == 200}
+        return delivered >= {f'id-{n}' for n in range(2, 101)}
+
     with RabbitMQ(version=releases.OLDEST) as old:
+        old.set_quick_dead_lettering()
         bus, address = old.vhost(), old.port
         api.respond = lambda request: 400 if request.key == 'id-1' else 503
         bridge = start_bridge(bridge_config(bus.url(), route(api.url, durable=True, max_attempts=100, hold_max='0s'),
@@ -55,8 +63,7 @@ def test_the_bridge_goes_on_when_a_newer_broker_takes_the_place_of_an_old_one(br
         realm = Realm(f'load_definitions = {definitions}\n')
         with RabbitMQ(version=broker.version, realm=realm, port=address) as new:
             api.respond = lambda request: 200
-            move_messages(bus, Vhost(new, bus.name))
-            api.answered.wait_for_each([f'id-{n}' for n in range(2, 101)], lambda request: request.status == 200 and request.key)
+            poll(lambda: move_and_check(bus, Vhost(new, bus.name)), 'the delivery of all moved events')
             Vhost(new, bus.name).publish(notification(101))
             api.answered.wait_for_each(['id-101'], lambda request: request.key)
             assert [letter.headers['x-celadon-reason'] for letter in Vhost(new, bus.name).take('celadon.dead.instances', 1)] == ['http_status']

@@ -28,7 +28,6 @@ def import_delay_queue(bus):
 
 
 @pytest.mark.long
-@pytest.mark.usefixtures('quick_dead_lettering')
 def test_a_delayed_event_is_never_early_and_survives_a_missing_queue_and_a_restart(restartable_broker, bus, api, ask):
     routes = yaml.safe_load(re.search(r'^```yaml\n(.*?)^```$', RECIPE, re.MULTILINE | re.DOTALL)[1])['routes']
     routes[1]['to']['url'] = api.url
