@@ -116,7 +116,7 @@ class Bridges(Actor):
         self.config_files = [pathlib.Path(process.make_folder()) / 'bridge.yaml' for _ in self.ports]  # for commands
         self.versions = [0, 0]  # indexes of self._programs
         self.running = [None, None]
-        self.usage = []  # (memory, descriptors) of the first bridge since its last start
+        self.usage = []  # (task stacks, other memory, descriptors) of the first bridge since its last start
         for number in range(2):
             self.config_files[number].write_text(self._config(number))
             self._start(number).ready()
@@ -134,7 +134,9 @@ class Bridges(Actor):
         return self.rng.choice((0, 1)) if time.monotonic() < self._steady_at or self.versions[0] else 1
 
     def measure(self):
-        self.usage.append((self.running[0].rss_bytes(), self.running[0].descriptors()))
+        bridge = self.running[0]
+        stacks = process.task_stack_bytes(bridge.pid())
+        self.usage.append((stacks, bridge.rss_bytes() - stacks, bridge.descriptors()))
 
     def kill_bridge(self):
         number = self._choose()

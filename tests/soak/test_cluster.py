@@ -107,15 +107,16 @@ def test_no_event_is_lost_or_overtaken_on_a_cluster_with_faults():
         finally:
             print(*(dict(actor.done) for actor in actors), accounts.summary(), sep='\n')
 
-        *earlier, (memory, descriptors) = bridges.usage
-        first_half = earlier[:(len(earlier) + 1) // 2] or [(memory, descriptors)]
-        usual_memory, usual_descriptors = (statistics.median(column) for column in zip(*first_half))
+        *earlier, (stacks, memory, descriptors) = bridges.usage
+        first_half = earlier[:(len(earlier) + 1) // 2] or bridges.usage
+        _, usual_memory, usual_descriptors = (statistics.median(column) for column in zip(*first_half))
         print(f'first bridge: {usual_memory / 2**20:.1f} MiB and {usual_descriptors:.0f} descriptors in the first half, '
-              f'{memory / 2**20:.1f} MiB and {descriptors} at the end; {len(queues)} queues')
+              f'{memory / 2**20:.1f} MiB and {descriptors} at the end, plus {stacks / 2**20:.1f} MiB of task stacks; {len(queues)} queues')
         assert accounts.overtaken == []
         assert accounts.skipped <= accounts.dead | accounts.purged
         assert {name.partition('-')[0] for name in accounts.deliveries} == set(ROUTES)
         assert memory <= usual_memory + 8 * 2**20
+        assert 0 < stacks <= 12 * 2**20  # an API outage needs several hundred stacks of 12 KiB, which the runtime keeps for new tasks
         assert descriptors <= usual_descriptors + 48  # the connections to the API come and go
         assert lasting_queues(bus).keys() - queues <= {'celadon.park.for.isolated'}  # the bridge declares a backlog queue when it needs the queue
         assert [bridge.drain() for bridge in bridges.running] == [0, 0]

@@ -147,6 +147,13 @@ def rss_bytes(pid, at_most=False):
     return found and 1024 * int(found[1])
 
 
+def task_stack_bytes(pid):
+    """The resident memory of the runtime's task stacks, whose mappings have no swap reservation (nr) and no huge pages (nh)."""
+    smaps = pathlib.Path(f'/proc/{pid}/smaps').read_text(encoding='utf-8')
+    mappings = re.findall(r'^Rss: +(\d+).*?^VmFlags:(.*?)$', smaps, re.MULTILINE | re.DOTALL)
+    return sum(1024 * int(kib) for kib, flags in mappings if {'nr', 'nh'} <= set(flags.split()))
+
+
 def cpu_us(pid):
     """What all threads of a process have spent on a core."""
     return sum(int((task / 'schedstat').read_text(encoding='ascii').split()[0]) for task in pathlib.Path(f'/proc/{pid}/task').iterdir()) / 1000
