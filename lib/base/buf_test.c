@@ -23,7 +23,7 @@ TEST(a_buffer_never_grows_past_its_maximum)
 
 TEST(bytes_come_out_in_the_order_they_went_in)
 {
-        unsigned seed = (unsigned)time(NULL);
+        unsigned seed = test_seed();
         uint8_t next_in = 0, next_out = 0;
         cel__buf buf;
 

@@ -262,7 +262,7 @@ TEST(random_text_is_read_or_refused_as_by_jansson)
         static const char *const pieces[] = {"{",     "}",    "[", "]",       ",",  ":",       "\"a\"",
                                              "\"b\"", "\"",   "1", "-",       "0",  ".5",      "e1",
                                              "true",  "null", " ", "\"a\": ", "\\", "\xc3\xb6"};
-        unsigned seed = (unsigned)time(NULL), read_n = 0;
+        unsigned seed = test_seed(), read_n = 0;
 
         print_message("# seed %u\n", seed);
         srand(seed);

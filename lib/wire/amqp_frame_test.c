@@ -368,7 +368,7 @@ TEST(publishing_appends_method_and_content_or_nothing)
 
 TEST(random_bytes_never_confuse_the_parser)
 {
-        unsigned seed = (unsigned)time(NULL);
+        unsigned seed = test_seed();
         uint8_t bytes[64];
 
         print_message("# seed %u\n", seed);

@@ -290,7 +290,7 @@ TEST(bodies_of_all_sizes_arrive_as_they_were_sent)
 {
         static const size_t edges[] = {1,     4087,  4088,    4089,          32767,  32768,
                                        32769, 65536, 1 << 20, (1 << 20) + 1, 3000000};
-        unsigned seed = (unsigned)time(NULL);
+        unsigned seed = test_seed();
 
         print_message("# seed %u\n", seed);
         srand(seed);

@@ -438,7 +438,7 @@ TEST(an_envelope_that_does_not_fit_leaves_nothing_behind)
 
 TEST(what_was_wrapped_can_be_opened)
 {
-        unsigned seed = (unsigned)time(NULL);
+        unsigned seed = test_seed();
         cel__buf buf;
 
         print_message("# seed %u\n", seed);

@@ -322,7 +322,7 @@ TEST(no_table_at_all_has_no_values)
 
 TEST(random_changes_give_what_a_plain_array_gives)
 {
-        unsigned seed = (unsigned)time(NULL);
+        unsigned seed = test_seed();
         cel_auto(cel_headers) *headers = NULL;
         int64_t expected[8];
         bool present[8] = {false};

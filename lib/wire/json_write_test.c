@@ -127,7 +127,7 @@ TEST(a_text_is_escaped_as_its_characters_are_one_by_one)
                                                  "\xc3\xb6",
                                                  "\xe2\x82\xac",
                                                  "\xf0\x9f\x98\x80"};
-        unsigned seed = (unsigned)time(NULL);
+        unsigned seed = test_seed();
 
         print_message("# seed %u\n", seed);
         srand(seed);

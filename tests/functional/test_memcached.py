@@ -213,13 +213,10 @@ def test_another_client_finds_all_keys_and_we_find_its(start: Callable[..., Any]
         assert 60 < items < 400, 'the keys are spread'
 
 
-def test_weights_are_what_libmemcached_makes_of_them(start: Callable[..., Any]) -> None:
-    seed = random.randrange(1 << 32)
-    print('seed', seed)
-    source = random.Random(seed)
-    addresses = [f'{start(Memcached).address}:{source.randint(1, 10)}' for _ in range(3)]
+def test_weights_are_what_libmemcached_makes_of_them(start: Callable[..., Any], rng: random.Random) -> None:
+    addresses = [f'{start(Memcached).address}:{rng.randint(1, 10)}' for _ in range(3)]
     cache = start(Cache, ','.join(addresses), KETAMA_WEIGHTED)
-    keys = [f'{source.getrandbits(64):x}' for _ in range(1000)]
+    keys = [f'{rng.getrandbits(64):x}' for _ in range(1000)]
     assert cache.send(*({'command': 'SET', 'key': key, 'value': key} for key in keys))['error'] == 'CEL_OK'
     assert ketama_weighted(addresses).get_multi(keys) == {key: key.encode() for key in keys}
 

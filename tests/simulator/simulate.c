@@ -157,7 +157,8 @@ int __wrap_main(int argc, char **argv)  /* NOLINT(bugprone-reserved-identifier) 
         batch.program = argv[0];
         batch.last = mmap(NULL, sizeof(totals), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
         cel_assert(batch.last != MAP_FAILED && getrandom(&any, sizeof(any), 0) > 0);
-        uint64_t from = option(argv + 1, "--from", any);
+        const char *given = getenv("CEL_TEST_SEED");
+        uint64_t from = option(argv + 1, "--from", given ? strtoull(given, NULL, 0) : any);
 
         if (seed != UINT64_MAX)
                 run_seed(seed, true);

@@ -24,6 +24,9 @@
 /* Called by TEST() before main(). */
 void test_register(const char *file, const char *name, CMUnitTestFunction fn);
 
+/* $CEL_TEST_SEED, or else the time. */
+unsigned test_seed(void);
+
 #define TEST(name)                                                     \
         static void test_##name(void **);                              \
         __attribute__((constructor)) static void register_##name(void) \

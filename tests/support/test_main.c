@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 enum { TESTS_MAX = 2048 };
 
@@ -22,6 +23,13 @@ void test_register(const char *file, const char *name, CMUnitTestFunction fn)
         }
         files[tests_n] = file;
         tests[tests_n++] = (struct CMUnitTest){.name = name, .test_func = fn};
+}
+
+unsigned test_seed(void)
+{
+        const char *given = getenv("CEL_TEST_SEED");
+
+        return given ? (unsigned)strtoul(given, NULL, 0) : (unsigned)time(NULL);
 }
 
 /* The name of a file without its folder. */
