@@ -13,6 +13,7 @@
 #define CELADON_SYNC_H
 
 #include <celadon/ctx.h>
+#include <stddef.h>
 
 typedef struct cel_mutex cel_mutex;
 typedef struct cel_semaphore cel_semaphore;
@@ -41,6 +42,37 @@ CEL_API int cel_mutex_try_lock(cel_ctx *ctx, cel_mutex *mutex);
 /* Unlock it; the first who waits holds it next. Never waits, and works on a cancelled ctx. Only whoever locked
  * it may: anybody else aborts. */
 CEL_API void cel_mutex_unlock(cel_ctx *ctx, cel_mutex *mutex);
+
+/* Lock `mutex` from here to the end of the block, and store the result of cel_mutex_lock() in the int `*ret_result`. Check that result:
+ * after an error, the mutex is not locked.
+ *
+ *     CEL_LOCKED(ctx, mutex, &r);
+ *     if (r < 0)
+ *             return r;
+ */
+#define CEL_LOCKED(ctx, mutex, ret_result)                                                          \
+        __attribute__((cleanup(cel_lock_leave), unused)) cel_lock_scope CEL_WITHIN_NAME(__LINE__) = \
+                cel_lock_enter(ctx, mutex, ret_result)
+
+/* The state of CEL_LOCKED(). */
+typedef struct cel_lock_scope {
+        cel_ctx *ctx;
+        cel_mutex *mutex; /* NULL: locking has failed */
+} cel_lock_scope;
+
+static inline cel_lock_scope cel_lock_enter(cel_ctx *ctx, cel_mutex *mutex, int *ret_result)
+{
+        *ret_result = cel_mutex_lock(ctx, mutex);
+        cel_lock_scope scope = {ctx, *ret_result < 0 ? NULL : mutex};
+
+        return scope;
+}
+
+static inline void cel_lock_leave(const cel_lock_scope *scope)
+{
+        if (scope->mutex)
+                cel_mutex_unlock(scope->ctx, scope->mutex);
+}
 
 /* --- Semaphore: at most so many at a time ----------------------------------------------------- */
 

@@ -4,6 +4,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 /* Decode one UTF-8 character. Returns its length, or 0 if it is invalid: overlong, a surrogate, beyond
  * U+10FFFF or truncated. */
@@ -24,6 +25,34 @@ static inline size_t cel__utf8_read(const uint8_t *at, size_t left, uint32_t *re
                 return 0;
         *ret_character = character;
         return n;
+}
+
+/* The greatest length up to `n_max` at which `text` can be truncated without splitting a character. */
+static inline size_t cel__utf8_fit(const char *text, size_t n_max)
+{
+        enum { CONTINUATION_BYTES_MAX = 3 };
+        size_t n = strnlen(text, n_max);
+
+        for (unsigned i = 0; i < CONTINUATION_BYTES_MAX && n > 0 && ((uint8_t)text[n] & 0xc0) == 0x80; i++)
+                n--;
+        return n;
+}
+
+/* Copy as many whole characters of `text` as fit, and replace each byte that is not UTF-8 with "?". */
+static inline void cel__utf8_copy(char *to, size_t to_bytes, const char *text)
+{
+        size_t n = cel__utf8_fit(text, to_bytes - 1);
+        uint32_t character;
+
+        memcpy(to, text, n);
+        to[n] = '\0';
+        for (size_t i = 0; i < n;) {
+                size_t bytes = cel__utf8_read((const uint8_t *)to + i, n - i, &character);
+
+                if (bytes == 0)
+                        to[i++] = '?';
+                i += bytes;
+        }
 }
 
 /* Encode one character. Returns the end of the output. */

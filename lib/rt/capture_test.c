@@ -29,6 +29,11 @@ static int capture(cel_ctx *ctx, void *arg)
         return cel_process_capture(ctx, &j->options, bytes_max, &j->capture);
 }
 
+static int wait_until_readable(cel_ctx *ctx, void *fd)
+{
+        return cel_fd_wait(ctx, *(int *)fd, CEL_READABLE);
+}
+
 static void nothing_left(void)
 {
         CHECK_INT(waitpid(-1, NULL, WNOHANG), -1);
@@ -146,6 +151,34 @@ TEST_BOTH(a_program_that_writes_while_it_is_stopped_does_not_get_stuck)
         fixture_cancel(a); /* time stands still: SIGKILL will not come */
         CHECK_INT(fixture_actor_wait(&f, a), CEL_ECANCELED);
         CHECK(!j.capture);
+        close(ends[0]);
+        close(ends[1]);
+        fixture_free(&f);
+        nothing_left();
+}
+
+TEST_BOTH(a_stopped_program_may_print_until_its_grace_period_ends)
+{
+        fixture f = fixture_new();
+        int ends[2];
+        char script[512], byte;
+        job j = {.options = {.argv = SH(script), .stop_ms_grace = 100}};
+
+        CHECK_INT(pipe2(ends, O_CLOEXEC), 0);
+        phone_script(
+                script, ends[1],
+                "trap 'head -c 1000000 /dev/zero && echo done >&2 && printf c >&9 || printf f >&9' TERM; "
+                "printf r >&9; while :; do sleep 0.01; done 2>/dev/null");
+        fixture_actor *a = fixture_act(&f, kind, "capture", capture, &j);
+        CHECK_INT(read(ends[0], &byte, 1), 1);
+        fixture_cancel(a);
+        fixture_wait(&f, fixture_spawn(&f, "reader", wait_until_readable, &ends[0]));
+        CHECK_INT(read(ends[0], &byte, 1), 1);
+        CHECK_INT(byte, 'c');
+        fixture_advance_ms(&f, 99);
+        CHECK_WAITS(a);
+        fixture_advance_ms(&f, 1);
+        CHECK_INT(fixture_actor_wait(&f, a), CEL_ECANCELED);
         close(ends[0]);
         close(ends[1]);
         fixture_free(&f);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "rt/ctx.h"
 #include "base/assert.h"
+#include "base/utf8.h"
 #include "rt/fork.h"
 #include "rt/poller.h"
 #include "rt/probe.h"
@@ -44,6 +45,7 @@ int cel__ctx_init(cel_ctx *ctx, cel_runtime *runtime, cel__loop *loop, const cha
         ctx->runtime = runtime;
         ctx->loop = loop;
         ctx->deadline = CEL_TIME_NEVER;
+        cel__list_init(&ctx->mutexes);
         memcpy(ctx->name, name, strnlen(name, sizeof(ctx->name) - 1)); /* snprintf() takes a task's tenth */
         if (parent && parent->request_id) {
                 ctx->request_id = strdup(parent->request_id);
@@ -131,6 +133,7 @@ cel_ctx *cel_thread_ctx_free(cel_ctx *ctx)
         cel_assert(!ctx->loop);
         thread_ctx *thread = as_thread(ctx);
 
+        cel__mutexes_abandon(ctx, "thread");
         cel__clock_unlisten(cel__runtime_clock(ctx->runtime), &thread->clock_listener);
         if (thread->wake_fd >= 0)
                 close(thread->wake_fd);
@@ -226,13 +229,15 @@ void cel_shield_leave(cel_shield_scope *shield)
 
 int cel_fail(cel_ctx *ctx, int code, const char *format, ...)
 {
-        char text[CEL__ERROR_TEXT_BYTES]; /* the arguments may point into the text that is replaced */
+        /* The arguments may point into the text that is replaced. The extra byte shows a split character. */
+        char text[CEL__ERROR_TEXT_BYTES + 1];
         va_list args;
 
         cel_assert(code < 0);
         va_start(args, format);
         vsnprintf(text, sizeof(text), format, args);
         va_end(args);
+        text[cel__utf8_fit(text, CEL__ERROR_TEXT_BYTES - 1)] = '\0';
 
         if (code != ctx->error_detail_code)
                 drop_error_detail(ctx);
@@ -240,7 +245,7 @@ int cel_fail(cel_ctx *ctx, int code, const char *format, ...)
         if (!ctx->error_text)
                 ctx->error_text = malloc(CEL__ERROR_TEXT_BYTES);
         if (ctx->error_text)
-                memcpy(ctx->error_text, text, sizeof(text));
+                memcpy(ctx->error_text, text, CEL__ERROR_TEXT_BYTES);
         return code;
 }
 

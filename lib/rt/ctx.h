@@ -53,6 +53,7 @@ struct cel_ctx {
         int error_detail_code;
         char *request_id; /* owned; NULL: none */
         char name[CEL__NAME_BYTES];
+        cel__list mutexes; /* the cel_mutex objects that this ctx holds */
 };
 
 /* The outcome of a wait that nobody has finished yet. */
@@ -72,6 +73,10 @@ typedef struct cel__wait {
 int cel__ctx_init(cel_ctx *ctx, cel_runtime *runtime, cel__loop *loop, const char *name,
                   const cel_ctx *parent);
 void cel__ctx_fini(cel_ctx *ctx);
+
+/* In sync.c: the code that has used `ctx` has ended, so log an error if `ctx` still holds a mutex. The mutex stays locked. `kind`
+ * precedes the ctx's name in the log, as in `task "audit"`. */
+void cel__mutexes_abandon(cel_ctx *ctx, const char *kind);
 
 /* The task that a task's ctx belongs to, NULL for a thread's. */
 cel_task *cel__ctx_task(const cel_ctx *ctx);

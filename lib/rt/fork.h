@@ -23,6 +23,10 @@ void cel__fork_disown_socket(int fd);
 /* In signal.c: in a child, nobody watches signals. */
 void cel__signals_after_fork(void);
 
+/* In signal.c: is the signal's handler that of cel_signal_watch_new(), without a watch of this process? Call this function with all
+ * signals blocked. */
+bool cel__signal_has_idle_handler(int signal_number);
+
 /* CEL_EFORKED, with a text that says what to do instead. */
 int cel__fork_fail(cel_ctx *ctx);
 

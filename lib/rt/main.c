@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "rt/runtime.h"
+#include "rt/stop_signals.h"
+#include "rt/task.h"
 
 #include <celadon/dump.h>
 #include <celadon/log.h>
@@ -9,12 +11,6 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
-
-static void on_signal(uv_signal_t *handle, int signal_number)
-{
-        (void)signal_number;
-        cel_stop(handle->data);
-}
 
 typedef struct main_job {
         cel_task_fn fn;
@@ -32,6 +28,9 @@ static int run_job(cel_ctx *ctx, void *arg)
 
         if (r < 0)
                 cel_error(NULL, "MAIN-FAILED", "%s", cel_ctx_error_text(ctx, r));
+        if (r > 0 &&
+            !cel__is_inherited(ctx->runtime)) /* a failing exit status; run.c reports after an error code */
+                cel__scopes_report_open(ctx);
         return r;
 }
 
@@ -124,8 +123,7 @@ static void fill_standard_streams(void)
 
 int cel_main_with(const cel_runtime_options *options, cel_task_fn fn, void *arg)
 {
-        static const int signals[] = {SIGTERM, SIGINT};
-        uv_signal_t handles[2];
+        cel__stop_signals signals;
         cel_runtime *runtime;
 
         fill_standard_streams();
@@ -135,19 +133,14 @@ int cel_main_with(const cel_runtime_options *options, cel_task_fn fn, void *arg)
                 return EXIT_FAILURE;
         }
         signal(SIGPIPE, SIG_IGN);
-        for (int i = 0; i < 2; i++) {
-                uv_signal_init(&cel__runtime_loop(runtime)->uv, &handles[i]);
-                handles[i].data = runtime;
-                uv_signal_start(&handles[i], on_signal, signals[i]);
-        }
+        cel__stop_signals_open(&signals, runtime);
         dumper d;
         dumper_start(&d, runtime);
         main_job job = {.fn = fn, .arg = arg};
         r = cel_runtime_run(runtime, "main", run_job, &job);
         if (r < 0 && !job.ran)
                 cel_error(NULL, "MAIN-FAILED", "the runtime cannot run: %s", cel_error_text(r));
-        for (int i = 0; i < 2; i++)
-                uv_close((uv_handle_t *)&handles[i], NULL);
+        cel__stop_signals_close(&signals);
         dumper_stop(&d);
         cel_runtime_free(runtime);
         return r < 0 || r > 255 ? EXIT_FAILURE : r;

@@ -11,6 +11,8 @@ static _Thread_local cel__loop *watched_loop;
 static _Thread_local void *handler_stack;    /* owned; the faulting stack has no room left */
 static _Thread_local stack_t previous_stack; /* the thread's own before: a sanitizer's, Python's */
 
+static _Thread_local const char *inline_executor; /* borrowed; NULL: no inline job is running */
+
 static _Thread_local volatile sig_atomic_t passed_on; /* this fault, to the handler before ours */
 
 static struct sigaction previous;
@@ -23,6 +25,11 @@ static void on_fault(int signal_number, siginfo_t *info, void *context)
 
         if (task && task->stack && address >= task->stack->guard_lo && address < task->stack->lo)
                 cel__task_overflowed(task);
+        if (inline_executor && info->si_code == SEGV_MAPERR && (uintptr_t)address < sizeof(cel_ctx))
+                cel__misuse(
+                        "a job of the inline executor \"%s\" has used its ctx or another NULL pointer. An inline job has no ctx, "
+                        "so it cannot wait or call cel_fail(): use CEL_EXECUTOR_GREEN",
+                        inline_executor);
         if (passed_on) { /* the one before us calls the one before it, which is us */
                 signal(SIGSEGV, SIG_DFL);
                 return;
@@ -53,6 +60,14 @@ static void install(void)
                 sigaction(SIGSEGV, &action, NULL);
         }
         pthread_mutex_unlock(&mutex);
+}
+
+const char *cel__overflow_set_inline_executor(const char *name)
+{
+        const char *outer = inline_executor;
+
+        inline_executor = name;
+        return outer;
 }
 
 void cel__overflow_after_fork(void)

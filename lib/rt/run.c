@@ -127,9 +127,12 @@ int cel_runtime_begin(cel_runtime *runtime, const char *name, cel_task_fn fn, vo
 static bool turn(cel_runtime *runtime, bool may_wait)
 {
         bool busy = cel__loop_turn(&runtime->loops[0], may_wait);
+        cel_task *first = atomic_load(&runtime->first);
 
-        if (!runtime->ending && cel_future_done(cel_task_future(atomic_load(&runtime->first)))) {
+        if (!runtime->ending && cel_future_done(cel_task_future(first))) {
                 runtime->ending = true;
+                if (cel_task_future(first)->status < 0 && !cel__is_inherited(runtime))
+                        cel__scopes_report_open(&first->ctx);
                 /* The tasks that the library runs for itself end with the program. */
                 cel_scope_cancel(runtime->system);
                 busy = true;

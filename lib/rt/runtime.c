@@ -86,6 +86,7 @@ int cel_runtime_new(const cel_runtime_options *options, cel_runtime **ret_runtim
         cel__list_append(&cel__runtimes, &runtime->node);
         pthread_mutex_unlock(&runtimes_mutex);
         pthread_mutex_init(&runtime->closed_mutex, NULL);
+        cel__list_init(&runtime->open_scopes);
         runtime->clock = o.clock;
         runtime->tasks_max = o.tasks_max;
         runtime->wedge_ms_max = o.wedge_ms_max;

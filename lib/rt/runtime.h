@@ -49,9 +49,10 @@ struct cel_runtime {
         _Atomic bool stopping;     /* no task is left: the other loops' threads may end */
         pthread_t *threads;        /* owned; of the loops after the first, while it runs */
         unsigned threads_n;
-        pthread_mutex_t closed_mutex;               /* of the two below */
+        pthread_mutex_t closed_mutex;               /* of the members below */
         cel_scope *closed_scopes[CEL__SCOPES_KEPT]; /* owned; the last to be closed, so that misuse is told */
         unsigned closed_n;
+        cel__list open_scopes; /* of cel_scope.open_node: opened by the first task, and not closed yet */
 };
 
 /* All runtimes of the process. Nothing here reads it: it is for tools/celadon-gdb.py. */

@@ -4,6 +4,7 @@
 #include "rt/runtime.h"
 #include "rt/task.h"
 
+#include <celadon/log.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +19,7 @@ int cel__scope_new(cel_runtime *runtime, cel__loop *loop, cel_scope_mode mode, c
         scope->loop = loop;
         scope->mode = mode;
         pthread_mutex_init(&scope->mutex, NULL);
+        cel__list_init(&scope->open_node);
         cel__list_init(&scope->tasks);
         *ret_scope = scope;
         return 0;
@@ -43,7 +45,49 @@ int cel_scope_open(cel_ctx *ctx, cel_scope_mode mode, cel_scope **ret_scope)
         if (r < 0)
                 return cel_fail(ctx, r, "%s", cel_error_text(r));
         cel__task_opened(ctx, *ret_scope, ret_scope);
+        if (ctx->loop && cel__ctx_task(ctx) == atomic_load(&ctx->runtime->first)) {
+                pthread_mutex_lock(&ctx->runtime->closed_mutex);
+                cel__list_append(&ctx->runtime->open_scopes, &(*ret_scope)->open_node);
+                pthread_mutex_unlock(&ctx->runtime->closed_mutex);
+        }
         return 0;
+}
+
+/* Returns whether the scope has a task that is not cancelled, and so may never end. */
+static bool find_uncanceled_task(cel_scope *scope, char ret_name[CEL__NAME_BYTES])
+{
+        bool is_found = false;
+
+        pthread_mutex_lock(&scope->mutex);
+        cel__list_for_each (node, &scope->tasks) {
+                const cel_ctx *ctx = &cel__container(node, cel_task, scope_node)->ctx;
+
+                is_found = !cel_ctx_canceled(ctx);
+                if (is_found) {
+                        memcpy(ret_name, ctx->name, CEL__NAME_BYTES);
+                        break;
+                }
+        }
+        pthread_mutex_unlock(&scope->mutex);
+        return is_found;
+}
+
+void cel__scopes_report_open(const cel_ctx *first)
+{
+        cel_runtime *runtime = first->runtime;
+        char name[CEL__NAME_BYTES];
+        bool is_found = false;
+
+        pthread_mutex_lock(&runtime->closed_mutex);
+        cel__list_for_each (node, &runtime->open_scopes)
+                is_found = is_found || find_uncanceled_task(cel__container(node, cel_scope, open_node), name);
+        pthread_mutex_unlock(&runtime->closed_mutex);
+        if (is_found)
+                cel_error(
+                        NULL, "SCOPE-LEFT-OPEN",
+                        "task \"%s\" has failed, but task \"%s\" of an open scope keeps the program alive: before every return, call "
+                        "cel_scope_cancel() and cel_scope_close(), and close each listener and executor",
+                        first->name, name);
 }
 
 static void cancel_tasks_locked(cel_scope *scope)
@@ -118,6 +162,7 @@ static void retire(cel_ctx *ctx, cel_scope *scope)
 
         snprintf(scope->closed_by, sizeof(scope->closed_by), "%s", *ctx->name ? ctx->name : "?");
         pthread_mutex_lock(&runtime->closed_mutex);
+        cel__list_remove(&scope->open_node);
         cel_scope **place = &runtime->closed_scopes[runtime->closed_n++ % CEL__SCOPES_KEPT];
         cel_scope *oldest = *place;
         *place = scope;

@@ -110,6 +110,17 @@ static bool is_ours(const struct sigaction *action)
         return (action->sa_flags & SA_SIGINFO) && action->sa_sigaction == on_signal;
 }
 
+bool cel__signal_has_idle_handler(int signal_number)
+{
+        struct sigaction current;
+
+        sigaction(signal_number, NULL, &current);
+        take_lock();
+        bool is_idle = is_ours(&current) && watchers_of[signal_number] == 0;
+        release_lock();
+        return is_idle;
+}
+
 /* Returns 0 or an errno. */
 static int install_locked(int signal_number)
 {

@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "rt/waiters.h"
 
+#include <celadon/log.h>
 #include <celadon/sync.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,9 @@ struct cel_mutex {
         cel_ctx *owner;        /* borrowed; NULL: free */
         const char *owner_kind;
         char owner_name[CEL__NAME_BYTES];
+        bool is_abandoned; /* the owner has ended, so another task's ctx can have the same address */
+        cel__list
+                owner_node; /* in owner->mutexes; only the owner, or the hand-over to a waiter, changes that list */
         cel__list waiters;
 };
 
@@ -26,6 +30,7 @@ int cel_mutex_new(cel_mutex **ret_mutex)
         if (!mutex)
                 return CEL_ENOMEM;
         pthread_mutex_init(&mutex->mutex, NULL);
+        cel__list_init(&mutex->owner_node);
         cel__list_init(&mutex->waiters);
         *ret_mutex = mutex;
         return 0;
@@ -52,8 +57,11 @@ static const char *kind_of(const cel_ctx *ctx)
 static void set_owner_locked(cel_mutex *mutex, cel_ctx *owner)
 {
         mutex->owner = owner;
+        mutex->is_abandoned = false;
+        cel__list_remove(&mutex->owner_node);
         if (!owner)
                 return;
+        cel__list_append(&owner->mutexes, &mutex->owner_node);
         mutex->owner_kind = kind_of(owner);
         memcpy(mutex->owner_name, owner->name, sizeof(mutex->owner_name));
 }
@@ -61,7 +69,7 @@ static void set_owner_locked(cel_mutex *mutex, cel_ctx *owner)
 /* Take the mutex if it is free. Returns whether it was free. */
 static bool seize_locked(cel_ctx *ctx, cel_mutex *mutex)
 {
-        if (mutex->owner == ctx)
+        if (mutex->owner == ctx && !mutex->is_abandoned)
                 cel__misuse("%s \"%s\" locked a mutex that it holds already: it would wait for itself",
                             kind_of(ctx), ctx->name);
         if (mutex->owner)
@@ -107,6 +115,25 @@ void cel_mutex_unlock(cel_ctx *ctx, cel_mutex *mutex)
         cel__waiter *next = cel__waiters_pick(&mutex->waiters);
         set_owner_locked(mutex, next ? next->wait->ctx : NULL);
         pthread_mutex_unlock(&mutex->mutex);
+}
+
+void cel__mutexes_abandon(cel_ctx *ctx, const char *kind)
+{
+        if (cel__list_empty(&ctx->mutexes))
+                return;
+        cel__list_for_each (node, &ctx->mutexes) {
+                cel_mutex *mutex = cel__container(node, cel_mutex, owner_node);
+
+                pthread_mutex_lock(&mutex->mutex);
+                cel__list_remove(node);
+                mutex->is_abandoned = true;
+                pthread_mutex_unlock(&mutex->mutex);
+        }
+        cel_error(
+                ctx, "MUTEX-ABANDONED",
+                "%s \"%s\" has ended while it holds a mutex, which stays locked: call cel_mutex_unlock() before every "
+                "return, or use CEL_LOCKED()",
+                kind, ctx->name);
 }
 
 /* --- Semaphores ------------------------------------------------------------------------------- */

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Design notes. libuv delivers the signals, because a program may also watch them with a libuv loop of its own. libuv's handler writes to
+ * a pipe that a forked child shares with its parent. So filter_signal() precedes that handler, and calls it only in the process that
+ * has called cel_main().
+ *
+ * A parent ends its child with SIGTERM. But systemd sends SIGTERM to all processes of a service, and the draining parent may still need
+ * the child's work. So a child obeys only its parent's SIGTERM. */
+#include "rt/stop_signals.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+static const int signal_numbers[CEL__STOP_SIGNALS] = {SIGTERM, SIGINT};
+
+static _Atomic pid_t main_pid;                    /* of the last call of cel_main() */
+static _Atomic(cel__stop_signals *) main_signals; /* borrowed; of that call, until it ends */
+static _Atomic sighandler_t libuv_handlers[NSIG];
+
+static void filter_signal(int signal_number, siginfo_t *info, void *context);
+
+static bool is_filter(const struct sigaction *action)
+{
+        return (action->sa_flags & SA_SIGINFO) && action->sa_sigaction == filter_signal;
+}
+
+/* The program's own handler, or a signal watch of the child, may call the previous handler. The program then decides about the child. */
+static bool is_left_to_filter(int signal_number)
+{
+        struct sigaction current;
+
+        sigaction(signal_number, NULL, &current);
+        return is_filter(&current) || cel__signal_has_idle_handler(signal_number);
+}
+
+static void filter_signal(int signal_number, siginfo_t *info, void *context)
+{
+        (void)context;
+        if (getpid() == atomic_load(&main_pid)) {
+                atomic_load (&libuv_handlers[signal_number])(signal_number);
+        } else if (signal_number == SIGTERM && is_left_to_filter(SIGTERM) && info->si_pid == getppid()) {
+                signal(SIGTERM, SIG_DFL);
+                raise(SIGTERM);
+        }
+}
+
+static void install_filter(int signal_number)
+{
+        struct sigaction action;
+
+        sigaction(signal_number, NULL, &action);
+        /* libuv installs its handler only for a signal's first handle, so another handler can be in place. */
+        if ((action.sa_flags & SA_SIGINFO) || action.sa_sigaction == filter_signal ||
+            action.sa_handler == SIG_DFL || action.sa_handler == SIG_IGN)
+                return;
+        atomic_store(&libuv_handlers[signal_number], action.sa_handler);
+        action.sa_sigaction = filter_signal;
+        action.sa_flags |= SA_SIGINFO;
+        sigaction(signal_number, &action, NULL);
+}
+
+static void on_signal(uv_signal_t *handle, int signal_number)
+{
+        (void)signal_number;
+        cel_stop(handle->data);
+}
+
+void cel__stop_signals_open(cel__stop_signals *signals, cel_runtime *runtime)
+{
+        cel__stop_signals *previous = atomic_exchange(&main_signals, signals);
+        bool is_inherited = previous && atomic_load(&main_pid) != getpid();
+
+        for (int i = 0; is_inherited && i < CEL__STOP_SIGNALS; i++)
+                uv_signal_stop(&previous->handles[i]);
+        atomic_store(&main_pid, getpid());
+        for (int i = 0; i < CEL__STOP_SIGNALS; i++) {
+                uv_signal_init(&cel__runtime_loop(runtime)->uv, &signals->handles[i]);
+                signals->handles[i].data = runtime;
+                uv_signal_start(&signals->handles[i], on_signal, signal_numbers[i]);
+                install_filter(signal_numbers[i]);
+        }
+}
+
+void cel__stop_signals_close(cel__stop_signals *signals)
+{
+        atomic_store(&main_signals, NULL);
+        for (int i = 0; i < CEL__STOP_SIGNALS; i++)
+                uv_close((uv_handle_t *)&signals->handles[i], NULL);
+}
