@@ -203,7 +203,8 @@ CEL_API int cel_rpc_server_open(cel_ctx *ctx, cel_transport *transport, const ce
  * waits for what comes before it, in another task; after 30 s a warning is logged, because that may have been
  * forgotten. What has been done already is not done again. */
 
-/* Take no more requests, and give back those that no handler has begun. Handlers go on. A start that is under way ends.
+/* Take no more requests, and requeue the requests that wait for a slot. Handlers go on, and so do the requests that wait for an
+ * executor. A start that is under way ends.
  * Waits:  until it was started, if it never was; until the bus has agreed, the deadline or cancellation.
  * Errors: CEL_ETIMEDOUT, CEL_ECANCELED: the bus has not answered, but nothing is taken any more. */
 CEL_API int cel_rpc_server_stop(cel_ctx *ctx, cel_rpc_server *server);

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "failing_malloc.h"
+#include "log_count.h"
 #include "rpc_world.h"
 #include "test.h"
+
+#include <celadon/text.h>
 
 enum { BUSY = 8 }; /* running handlers, which use up the loop's spare tasks */
 
@@ -23,5 +26,69 @@ TEST(after_any_failed_allocation_a_cast_is_handled_or_requeued)
                 CHECK(has_failed || w.called == BUSY + 1);
                 world_open_gate(&w);
                 world_fini(&w);
+        }
+}
+
+/* The method ignores the errors of the functions that set its outcome. */
+static int fail_by_name(cel_ctx *ctx, cel_request *request)
+{
+        world *w = cel_request_endpoint_arg(request);
+        const char *name = cel_request_method(request);
+
+        w->called++;
+        if (strcmp(name, "code") == 0)
+                return cel_fail(ctx, CEL_EIO, "the disk is full");
+        if (strcmp(name, "text") == 0)
+                cel_request_fail_text(request, "{\"class\": \"ValueError\"}");
+        else if (strcmp(name, "result") == 0)
+                w->called -= cel_request_reply_text(request, "1") >= 0;
+        else
+                cel_request_fail(request, "ValueError", "builtins", "%s",
+                                 strcmp(name, "latin1") == 0 ? "caf\xe9" : "invalid");
+        return 0;
+}
+
+/* Returns whether the allocation with this number was reached. */
+static bool ask_failing_method(const char *name, bool is_call, int64_t allocation)
+{
+        const cel_method methods[] = {{.name = name, .fn = fail_by_name}, {0}};
+        char failure[1024];
+        world w;
+
+        world_init(&w);
+        w.endpoints[0].methods = methods;
+        w.endpoints[0].ack_late = true;
+        world_start(&w);
+        log_count_begin("RPC-FAILED");
+        failing_malloc_begin(allocation);
+        world_ask(&w, name, is_call ? CALL : "");
+        bool has_failed = failing_malloc_end();
+        unsigned lines = log_count_end();
+
+        if (w.called > 0) {
+                CHECK_STR(w.bus.settled, is_call ? "a" : "r");
+                CHECK_INT(cel_rpc_server_get_stats(w.server).failed, 1);
+                CHECK(lines > 0 || strcmp(name, "text") == 0);
+        } else if (strcmp(name, "result") != 0) {
+                CHECK(has_failed);
+                CHECK_STR(w.bus.settled, "q");
+        }
+        if (w.called > 0 && is_call) {
+                bus_get(bus_last(&w.bus), "failure", failure, sizeof(failure));
+                CHECK(strstr(failure, "Error"));
+        }
+        world_fini(&w);
+        return has_failed;
+}
+
+TEST(no_failed_allocation_turns_a_failed_method_into_a_success)
+{
+        static const char *const names[] = {"code", "exception", "latin1", "text", "result", NULL};
+
+        for (const char *const *name = names; *name; name++) {
+                for (int64_t allocation = 1; ask_failing_method(*name, true, allocation);)
+                        allocation++;
+                for (int64_t allocation = 1; ask_failing_method(*name, false, allocation);)
+                        allocation++;
         }
 }
