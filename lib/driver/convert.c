@@ -62,22 +62,24 @@ int cel__convert_entity(cel_ctx *ctx, const cel_serializer *serializer, cel__dir
         return r < 0 ? fail(ctx, r, direction, what, "") : 0;
 }
 
-int cel__convert_context(cel_ctx *ctx, const cel_serializer *serializer, cel__direction direction,
-                         const json_t *context, json_t **ret_context)
+static cel_serialize_context_fn context_fn(const cel_serializer *serializer, cel__direction direction)
 {
-        cel_serialize_context_fn convert = !serializer                 ? NULL
-                                           : direction == CEL__TO_SEND ? serializer->serialize_context
-                                                                       : serializer->deserialize_context;
-        json_t *from = (json_t *)(uintptr_t)context, *made;
+        if (!serializer)
+                return NULL;
+        return direction == CEL__TO_SEND ? serializer->serialize_context : serializer->deserialize_context;
+}
+
+int cel__convert_unshared_context(cel_ctx *ctx, const cel_serializer *serializer, cel__direction direction,
+                                  json_t *context, json_t **ret_context)
+{
+        cel_serialize_context_fn convert = context_fn(serializer, direction);
+        json_t *made;
 
         if (!convert) {
-                *ret_context = json_incref(from);
+                *ret_context = json_incref(context);
                 return 0;
         }
-        /* An empty one may be everybody's, and a serializer that adds to it, although it must not, is to harm nobody else. */
-        from = json_object_size(context) > 0 ? json_incref(from) : json_object();
-        int r = from ? convert(ctx, serializer->arg, from, &made) : CEL_ENOMEM;
-        json_decref(from);
+        int r = convert(ctx, serializer->arg, context, &made);
         if (r < 0)
                 return fail(ctx, r, direction, "the context", "");
         if (!json_is_object(made)) {
@@ -88,4 +90,18 @@ int cel__convert_context(cel_ctx *ctx, const cel_serializer *serializer, cel__di
         }
         *ret_context = made;
         return 0;
+}
+
+int cel__convert_context(cel_ctx *ctx, const cel_serializer *serializer, cel__direction direction,
+                         const json_t *context, json_t **ret_context)
+{
+        if (!context_fn(serializer, direction) || json_object_size(context) > 0)
+                return cel__convert_unshared_context(ctx, serializer, direction, (json_t *)(uintptr_t)context,
+                                                     ret_context);
+
+        /* Many messages can share an empty context. A serializer that wrongly adds a member must not change the other messages. */
+        json_auto_t *empty = json_object();
+
+        return empty ? cel__convert_unshared_context(ctx, serializer, direction, empty, ret_context)
+                     : fail(ctx, CEL_ENOMEM, direction, "the context", "");
 }

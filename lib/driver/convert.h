@@ -22,4 +22,8 @@ int cel__convert_entity(cel_ctx *ctx, const cel_serializer *serializer, cel__dir
 int cel__convert_context(cel_ctx *ctx, const cel_serializer *serializer, cel__direction direction,
                          const json_t *context, json_t **ret_context);
 
+/* The same for a context that no other message shares. This function allocates nothing, so each error is the serializer's. */
+int cel__convert_unshared_context(cel_ctx *ctx, const cel_serializer *serializer, cel__direction direction,
+                                  json_t *context, json_t **ret_context);
+
 #endif

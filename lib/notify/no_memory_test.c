@@ -5,7 +5,7 @@
 #include "failing_malloc.h"
 #include "test.h"
 
-#include <celadon/notification.h>
+#include <celadon/celadon.h>
 #include <pthread.h>
 #include <stdio.h>
 
@@ -49,10 +49,11 @@ static int close_listener(cel_ctx *ctx, void *arg)
 }
 
 /* Returns whether the allocation with this number was reached. */
-static bool deliver_with_failure(cel_notification_endpoint endpoint, int64_t allocation)
+static bool deliver_with_failure(cel_notification_endpoint endpoint, const cel_serializer *serializer,
+                                 int64_t allocation)
 {
         fixture f = fixture_new();
-        world w = {.options = {.endpoints = &endpoint, .endpoints_n = 1}};
+        world w = {.options = {.endpoints = &endpoint, .endpoints_n = 1, .serializer = serializer}};
         char body[128];
 
         endpoint.arg = &w;
@@ -66,8 +67,8 @@ static bool deliver_with_failure(cel_notification_endpoint endpoint, int64_t all
         failing_malloc_begin(allocation);
         for (int i = 0; i < EVENTS; i++) {
                 snprintf(body, sizeof(body),
-                         "{\"priority\": \"INFO\", \"event_type\": \"order.paid\", \"message_id\": \"%d\"}",
-                         i);
+                         "{\"priority\": \"INFO\", \"event_type\": \"order.paid\", \"message_id\": \"%d\"%s}",
+                         i, i == 0 ? "" : ", \"_context_user\": \"u\"");
                 bus_deliver(&w.bus, 0, body, NULL);
         }
         bool has_failed = failing_malloc_end();
@@ -82,11 +83,20 @@ static bool deliver_with_failure(cel_notification_endpoint endpoint, int64_t all
         return has_failed;
 }
 
+static int keep_context(cel_ctx *ctx, void *arg, json_t *context, json_t **ret_context)
+{
+        (void)ctx, (void)arg;
+        *ret_context = cel_json_ref(context);
+        return 0;
+}
+
 static void fail_each_allocation(cel_notification_endpoint endpoint)
 {
-        int64_t allocation = 1;
+        const cel_serializer serializer = {.deserialize_context = keep_context};
 
-        while (deliver_with_failure(endpoint, allocation))
+        for (int64_t allocation = 1; deliver_with_failure(endpoint, NULL, allocation);)
+                allocation++;
+        for (int64_t allocation = 1; deliver_with_failure(endpoint, &serializer, allocation);)
                 allocation++;
 }
 
@@ -106,6 +116,67 @@ TEST(a_failed_allocation_in_a_filter_loses_no_notification)
 
         fail_each_allocation(
                 (cel_notification_endpoint){.filter = &orders, .on_notification = on_notification});
+}
+
+static int fail_with_latin_1(cel_ctx *ctx, const cel_notification *notification, void *arg)
+{
+        (void)notification, (void)arg;
+        return cel_fail(ctx, CEL_EIO, "caf\xe9 is busy");
+}
+
+static int run_failing_listener(cel_ctx *ctx, void *arg)
+{
+        world *w = arg;
+
+        w->options = (cel_notification_listener_options){.on_notification = fail_with_latin_1,
+                                                         .allow_requeue = true};
+        CHECK_INT(open_listener(ctx, w), 0);
+        cel_await(ctx, cel_stop_future(ctx), NULL);
+        return close_listener(ctx, w);
+}
+
+static int run_failing_worker(cel_ctx *ctx, void *arg)
+{
+        const world *w = arg;
+        const cel_worker_options options = {
+                .queue = "jobs", .max_attempts = 1, .on_notification = fail_with_latin_1};
+
+        return cel_worker_run(ctx, w->bus.transport, &options);
+}
+
+static void fail_handler_and_each_allocation(cel_task_fn consume, const char *ordinary_settlement)
+{
+        bool has_failed = true;
+
+        for (int64_t allocation = 1; has_failed; allocation++) {
+                fixture f = fixture_new();
+                world w = {0};
+
+                bus_init(&w.bus, &f);
+                w.bus.only_counts = true;
+                cel_task *consumer = fixture_spawn(&f, "consumer", consume, &w);
+                failing_malloc_begin(allocation);
+                bus_deliver(&w.bus, 0, "{\"priority\": \"INFO\", \"event_type\": \"order.paid\"}", NULL);
+                has_failed = failing_malloc_end();
+                cel_stop(f.runtime);
+                fixture_advance_ms(&f, 2000);
+                CHECK_RESULT(consumer, 0);
+                CHECK_STR(w.bus.settled, !has_failed             ? ordinary_settlement
+                                         : w.bus.published_n > 0 ? "a"
+                                                                 : "q");
+                bus_fini(&w.bus);
+                fixture_free(&f);
+        }
+}
+
+TEST(after_any_failed_allocation_a_listener_requeues_a_failed_event)
+{
+        fail_handler_and_each_allocation(run_failing_listener, "q");
+}
+
+TEST(after_any_failed_allocation_a_worker_acknowledges_a_failed_event_only_with_a_dead_letter)
+{
+        fail_handler_and_each_allocation(run_failing_worker, "a");
 }
 
 static void *return_argument(void *arg)
