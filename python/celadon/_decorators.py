@@ -90,5 +90,6 @@ def _search_heap(modules: int) -> None:
 def classify(error: BaseException, expected: Kinds) -> tuple[BaseException, bool]:
     """The exception for the caller, and whether it is expected and therefore not logged."""
     if isinstance(error, getattr(sys.modules.get('oslo_messaging.rpc.dispatcher'), 'ExpectedException', ())):
-        return error.exc_info[1] or error, True  # type: ignore[attr-defined]
+        wrapped = error.exc_info[1]  # type: ignore[attr-defined]
+        return error if wrapped is None else wrapped, True
     return error, isinstance(error, expected)
