@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """For gdb: see the tasks of a Celadon program that runs or has left a core file.
 
-    (gdb) source tools/celadon-gdb.py
+    (gdb) source PREFIX/share/celadon/celadon-gdb.py
     (gdb) cel tasks                 all tasks: address, loop, name, request id, what each waits for
     (gdb) cel bt reader             the stack of the tasks of that name
     (gdb) cel bt 0x55555557a2c0     the stack of the task at that address
