@@ -35,7 +35,7 @@ BLOCK = re.compile(r'^(?: *<!-- ([^\n]*) -->\n)? *```([^\n`]*)\n(.*?)^ *```$', r
 INDENTED = re.compile(r'^(?![ *+-]|\d+[.] ).*\n\n( {4,}\S.*\n)', re.MULTILINE)
 DRAWING = re.compile('[─│┌└►]')
 PROSE_BEHIND_COMMAND = re.compile(r'^(?:\$ )?[a-z./][\w./-]*(?: [^\s#]\S*)*  +[^\s#\\].*', re.MULTILINE)
-COPIED_FROM_SOURCES = 'docs/c-library/tutorial.md', 'docs/c-library/runtime.md', 'docs/c-library/reference/', 'docs/python/api.md'
+COPIED_FROM_SOURCES = 'docs/c-library/tutorial.md', 'docs/c-library/runtime.md', 'docs/c-library/host-agent.md', 'docs/c-library/reference/', 'docs/python/api.md'
 SECONDS_MAX = 240  # rabbitmqctl takes a second and a half, and beside other tests ten times that
 
 BRIDGE = 'transport: "memory://"\nroutes:\n  - name: orders\n    from: {queue: orders}\n    to: {url: "https://api.example.com/orders"}\n'
