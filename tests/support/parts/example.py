@@ -52,6 +52,9 @@ class Example:
         self.kill()
         return self._process.returncode
 
+    def send_signal(self, number):
+        self._process.send_signal(number)
+
     def stop(self, seconds=PATIENCE_S):
         """SIGTERM; returns the exit status."""
         self._process.terminate()
