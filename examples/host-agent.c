@@ -34,6 +34,14 @@ typedef struct agent {
         cel_notifier *notifier;
 } agent;
 
+/* Returns NULL also for a string with a zero byte, whose first part could name another domain or file. */
+static const char *get_string(const cel_request *request, const char *name)
+{
+        const char *text = cel_request_str(request, name);
+
+        return text && strlen(text) == json_string_length(cel_request_arg(request, name)) ? text : NULL;
+}
+
 /* --- Blocking calls --------------------------------------------------------------------------- */
 
 /* An operation can outlive its request, so it has copies of its inputs. */
@@ -61,7 +69,7 @@ static int run_operation(void *arg)
 static int change_domain(cel_ctx *ctx, cel_request *request, int (*change)(virDomainPtr domain))
 {
         const agent *a = cel_request_endpoint_arg(request);
-        const char *name = cel_request_str(request, "name");
+        const char *name = get_string(request, "name");
         int r, result;
 
         if (!name || strlen(name) >= NAME_BYTES)
@@ -119,6 +127,13 @@ static int on_lifecycle(virConnectPtr hypervisor, virDomainPtr domain, int event
         return 0;
 }
 
+/* Runs on libvirt's event thread, after the callbacks that were pending. */
+static void close_changes(int timer, void *changes)
+{
+        virEventRemoveTimeout(timer);
+        cel_channel_close(changes);
+}
+
 static int notify_change(cel_ctx *ctx, const agent *a, const state_change *change)
 {
         const char *event_type = change->is_running ? "domain.started" : "domain.stopped";
@@ -150,7 +165,7 @@ static int forward_changes(cel_ctx *ctx, void *arg)
 
 static int measure_file(cel_ctx *ctx, cel_request *request)
 {
-        const char *path = cel_request_str(request, "path");
+        const char *path = get_string(request, "path");
         const char *const argv[] = {"stat", "--format=%s", "--", path, NULL};
         cel_auto(cel_capture) *output = NULL;
 
@@ -241,7 +256,8 @@ static int run_tasks(cel_ctx *ctx, agent *a)
 
         if (reports)
                 cel_periodic_cancel(reports);
-        cel_channel_close(a->changes);
+        if (virEventAddTimeout(0, close_changes, a->changes, NULL) < 0)
+                cel_channel_close(a->changes);
         CEL_WITHIN_MS(ctx, FLUSH_MS); /* for the last notifications */
         int closed = cel_scope_close(ctx, scope);
         return r < 0 ? r : closed;

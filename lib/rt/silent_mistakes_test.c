@@ -170,8 +170,11 @@ TEST(an_inline_job_that_waits_aborts_with_the_remedy)
 
 static int count_down(cel_ctx *ctx, void *count)
 {
-        (void)ctx;
-        return --*(int *)count;
+        int left = --*(int *)count;
+
+        if (left == 4)
+                cel_fail(ctx, CEL_EIO, "an error that this run has handled");
+        return left == 3 ? CEL_EIO : left;
 }
 
 static int run_periodically(cel_ctx *ctx, void *count)
@@ -193,6 +196,15 @@ TEST(a_periodic_task_that_returns_1_logs_its_end)
         CHECK_INT(cel_main(run_periodically, &count), 0);
         CHECK_INT(log_count_end(), 1);
         CHECK_INT(count, 1);
+}
+
+TEST(a_failed_run_does_not_log_the_error_text_of_an_earlier_run)
+{
+        int count = 5;
+
+        log_count_begin("this run has handled");
+        CHECK_INT(cel_main(run_periodically, &count), 0);
+        CHECK_INT(log_count_end(), 0);
 }
 
 /* --- Open scopes ------------------------------------------------------------------------------ */

@@ -33,12 +33,18 @@ static bool is_left_to_filter(int signal_number)
         return is_filter(&current) || cel__signal_has_idle_handler(signal_number);
 }
 
+/* The signal of PR_SET_PDEATHSIG arrives when the child has another parent already. */
+static bool is_from_parent(const siginfo_t *info)
+{
+        return info->si_pid == getppid() || info->si_pid == atomic_load(&main_pid);
+}
+
 static void filter_signal(int signal_number, siginfo_t *info, void *context)
 {
         (void)context;
         if (getpid() == atomic_load(&main_pid)) {
                 atomic_load (&libuv_handlers[signal_number])(signal_number);
-        } else if (signal_number == SIGTERM && is_left_to_filter(SIGTERM) && info->si_pid == getppid()) {
+        } else if (signal_number == SIGTERM && is_left_to_filter(SIGTERM) && is_from_parent(info)) {
                 signal(SIGTERM, SIG_DFL);
                 raise(SIGTERM);
         }

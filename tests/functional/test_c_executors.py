@@ -45,6 +45,15 @@ def test_an_expired_drain_requeues_each_waiting_cast_or_counts_it_in_one_error(b
     queued = [json.loads(message.body)['args']['n'] for message in bus.take('jobs', BACKLOG + LATER - THREADS - lost) + bus.empty('jobs')]
     expected = [*range(BACKLOG - lost), *range(BACKLOG, BACKLOG + LATER)]
     assert collections.Counter(started(server) + queued) == collections.Counter(expected)
-    errors = [line for line in server.log.items() if (' ERROR ' if lost else 'RPC-CASTS-DROPPED') in line]
+    errors = [line for line in server.log.items() if ' ERROR ' in line]
     assert len(errors) == bool(lost)
     assert all(word in error for error in errors for word in (f'count={lost},', 'ack_late', 'concurrency_max'))
+
+
+def test_an_expired_drain_counts_the_fanout_casts_that_ack_late_cannot_keep(bus):
+    with Example(PROBE, bus.url(amqp_durable_queues='true'), 'ack_late') as server:
+        wait_for(server, 'ready')
+        bus.publish(*['{"method": "work"}'] * BACKLOG, '{"method": "last"}', exchange='jobs_fanout', key='')
+        wait_for(server, 'RPC-REFUSED')
+        server.send_signal(signal.SIGTERM)
+        assert f'count={BACKLOG - THREADS},' in wait_for(server, 'RPC-CASTS-DROPPED')

@@ -79,6 +79,33 @@ int main(void)
 }
 '''
 
+ORPHAN = '''
+#include <celadon/celadon.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+static int leave_child(cel_ctx *ctx, void *unused)
+{
+        int ready[2];
+
+        if (pipe(ready) == 0 && fork() == 0) {
+                prctl(PR_SET_PDEATHSIG, SIGTERM);
+                alarm(60);
+                close(ready[1]);
+                pause();
+                _exit(write(1, "survived", 8));
+        }
+        close(ready[1]);
+        return read(ready[0], ready, 1) > 0 || puts("leaving") < 0;
+}
+
+int main(void)
+{
+        return cel_main_with(&(cel_runtime_options){.watchdog_ms = CEL_WATCHDOG_OFF}, leave_child, NULL);
+}
+'''
+
 
 def run(*argv, **options):
     return subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True, timeout=4 * PATIENCE_S, **options).stdout.splitlines()
@@ -101,6 +128,11 @@ def build_and_run(folder, source, *compiler):
 ])
 def test_the_signal_of_a_forked_child_does_not_reach_its_parent(child, sender, signal, outcome):
     assert run(BUILD / 'tests/fork_probe', child, sender, signal) == [f'child {outcome}, parent survived']
+
+
+@pytest.mark.long
+def test_a_forked_child_obeys_the_signal_of_its_parents_death(tmp_path):
+    assert build_and_run(tmp_path, ORPHAN, 'gcc', '-x', 'c') == ['leaving']
 
 
 @pytest.mark.long

@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import shlex
+import signal
 import subprocess
 
 import pytest
@@ -54,6 +55,7 @@ def test_the_host_agent_changes_domains_runs_a_command_and_reports(bus, tmp_path
         usage, = bus.take('host-usage', 1)
         assert (json.loads(usage.body), usage.properties['delivery_mode']) == ({'host': 'host-1', 'running': 1}, 2)
 
+        bus.publish(json.dumps({'method': 'stop', 'args': {'name': 'test\0-2'}}), exchange='', key='hosts')
         assert call(bus, 'stop', name='test') is None
         assert 'not running' in call(bus, 'stop', name='test')
         assert 'not found' in call(bus, 'start', name='web-1')
@@ -69,7 +71,8 @@ def test_the_host_agent_changes_domains_runs_a_command_and_reports(bus, tmp_path
 
 
 @pytest.mark.long
-def test_the_host_agent_keeps_its_lock_after_the_timeout_of_a_request(bus, tmp_path):
+def test_the_host_agent_keeps_its_lock_after_a_timeout_and_reports_its_last_change_in_a_stop(bus, tmp_path):
+    bus.bind_queue('changes', exchange='hosts', durable=True)
     os.mkfifo(tmp_path / 'gate')
     source = SLOW_DESTROY + SOURCE.replace('REQUEST_MS = 10000', 'REQUEST_MS = 50')
     with concurrent.futures.ThreadPoolExecutor() as threads, start_agent(bus, tmp_path, source) as agent:
@@ -77,9 +80,12 @@ def test_the_host_agent_keeps_its_lock_after_the_timeout_of_a_request(bus, tmp_p
         stopping = threads.submit(call, bus, 'stop', name='test')
         agent.log.first('libvirt blocks'.__eq__)
         assert 'another change is still running' in call(bus, 'start', name='test')
+        agent.send_signal(signal.SIGTERM)
+        wait_for_consumers(bus, 'hosts', 0)
         (tmp_path / 'gate').write_text('')
         assert stopping.result() is None
-        assert call(bus, 'start', name='test') is None
+        assert agent.wait_exit() == 0
+    assert b'domain.stopped' in bus.take('changes', 1)[0].body
 
 
 @pytest.mark.long
