@@ -75,10 +75,12 @@ def test_a_release_lists_what_is_in_it_and_is_the_same_each_time(tree):
     assert files['UPGRADE.md'].startswith(b'# Upgrade to Celadon ') and b'\n1. ' in files['UPGRADE.md']
 
 
-def test_the_upgrade_steps_include_the_downgrade_and_name_each_linked_page(tree):
+def test_the_upgrade_steps_include_the_downgrade_and_keep_each_link(tree):
     steps = release(tree)[2]['UPGRADE.md'].decode()
-    pages = re.findall(r' \(`(\S+\.md)`\)', steps)
-    assert '\n## Downgrades\n' in steps and '](' not in steps
+    pages = re.findall(r'\]\(celadon-[\d.]+/([^)#]+)', steps)
+    assert '\n## Downgrades\n' in steps
+    anchors = re.compile(r'\]\([^)#]*([^)]*)\)').findall
+    assert anchors(steps) == anchors((ROOT / 'docs/operations/upgrading.md').read_text())
     assert {'docs/operations/older-releases.md', 'CHANGELOG.md'} <= set(pages)
     assert [page for page in pages if not (ROOT / page).exists()] == []
 
