@@ -59,12 +59,20 @@ def broker():
         yield broker
 
 
+def _restarts_a_broker(item):
+    """Does the test use the restartable broker or a cluster? A test that gets its cluster in another way needs the marks in its file."""
+    return bool({'restartable_broker', 'cluster', 'Cluster'} & {*item.fixturenames, *item.function.__code__.co_names})
+
+
 @pytest.hookimpl(tryfirst=True)  # before -m looks at the marks
 def pytest_collection_modifyitems(items):
     items.sort(key=lambda item: not item.path.name.startswith(('test_python', 'test_rpc')))  # at the end, these long files would run alone
     for item in items:
         if 'newest_broker' in item.fixturenames:
             item.add_marker('newest')
+        if _restarts_a_broker(item):
+            item.add_marker('restarts')
+            item.add_marker('long')
 
 
 @pytest.fixture(scope='session')
@@ -110,6 +118,7 @@ def bus(request, tmp_path):
         yield FileBus(tmp_path / 'bus.db') if kind == 'file' else MemoryBus()
         return
     vhost = request.getfixturevalue('broker').vhost()
+    _add_note(request, f'the broker is RabbitMQ {releases.real_broker_version(vhost.broker.version)}')
     yield vhost
     vhost.delete()
 

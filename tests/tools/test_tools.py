@@ -149,6 +149,11 @@ def test_lint_reads_new_files_again_when_they_change(tree):
     assert 'tools/new.py:1' in tree.complaint('check-lint')
 
 
+TOY_RELEASES = '''
+BROKERS, NEWEST, Unavailable = {'4.3': 'forky'}, '4.3', LookupError
+def prepare(release): pass
+def real_broker_version(version): return '4.3.7'
+'''
 PROJECT = "project('toy', 'c')\nassert(get_option('tests'))\n"
 
 
@@ -162,6 +167,7 @@ def toy(tree):
             (tree.root / name).chmod(0o755)
 
     tree.write('meson_options.txt', "option('tests', type: 'boolean', value: false)\n")
+    tree.write('tests/functional/test_restart.py', 'import pytest\n@pytest.mark.long\n@pytest.mark.restarts\ndef test_restart(): pass\n')
     tree.add_tests = add_tests
     add_tests(good='echo 1..2; echo ok 1 - one; echo ok 2 - two')
     return tree
@@ -182,7 +188,7 @@ def test_run_tests_fails_with_the_output_of_what_failed(toy):
                   killed='echo 1..3; echo ok 1 - one; echo last words >&2; kill -ABRT $$',
                   leaking='echo 1..1; echo ok 1 - one; echo "leaked 8 bytes" >&2; exit 1')
     output = toy.complaint('run-tests', 'plain')
-    assert last_line(output) == '3 passed, 3 failed'
+    assert last_line(output) == '4 passed, 3 failed'
     for test, words in ('wrong', 'two'), ('killed', 'the program ended with '), ('leaking', 'the program ended with '):
         assert f'failed: unit, plain: {test}: {words}' in output
     last = output.rpartition('\n== ')[2]
@@ -191,7 +197,8 @@ def test_run_tests_fails_with_the_output_of_what_failed(toy):
 
 def test_run_tests_fails_when_nothing_was_tested(toy):
     toy.add_tests(empty='echo 1..0')
-    assert last_line(toy.complaint('run-tests', 'plain')) == '0 passed, 0 failed'
+    output = toy.complaint('run-tests', 'plain')
+    assert 'failed: unit, plain: no test has run' in output and last_line(output) == '1 passed, 1 failed'
 
 
 def test_run_tests_fails_when_the_build_does(toy):
@@ -206,8 +213,10 @@ def test_run_tests_fails_when_the_build_does(toy):
 
 @pytest.mark.parametrize('parts, passed', [(['functional'], {'plain': '2'}), (['functional', 'long'], {'plain': '2', 'long': '1', 'sanitized': '2'})])
 def test_run_tests_runs_each_functional_test_with_its_build(toy, parts, passed):
-    shutil.copytree(ROOT / 'tests/support/parts', toy.root / 'tests/support/parts')
+    toy.write('tests/support/parts/releases.py', TOY_RELEASES)
+    toy.write('tests/README.md', '\n## Tests of the guarantees\n`test_toy:test_good`')
     toy.write('tests/tools/test_none.py', '')
+    toy.write('tests/functional/test_restart.py', 'from test_toy import *\npytestmark = [pytest.mark.restarts, pytest.mark.long, pytest.mark.brokers]\n')
     toy.write('tests/functional/test_toy.py', '''
 import os, pytest
 def test_good(): assert os.environ['CELADON_BUILD'].endswith('/build')
@@ -215,19 +224,43 @@ def test_good(): assert os.environ['CELADON_BUILD'].endswith('/build')
 def test_marked(): pass
 @pytest.mark.long
 @pytest.mark.sanitized
-def test_marked_and_long(): assert os.environ['CELADON_BUILD'].endswith('/build-asan')
+def test_marked_and_long(): assert os.environ['CELADON_BUILD'].endswith('/build-asan') or os.environ['CELADON_BROKER'] == '4.3'
 @pytest.mark.long
 def test_long(): assert os.environ['CELADON_BUILD'].endswith('/build')
 @pytest.mark.skip
 def test_not(): pass
 ''')
-    result = toy.run('run-tests', *parts)
+    result = toy.run('run-tests', *parts, CELADON_CI='1')
     assert result.returncode == 0 and last_line(result.stdout).endswith(', 0 failed')
     assert dict(re.findall(r'== functional, (\w+): (\d+) passed', result.stdout)) == passed
+    assert re.findall(r'== restarts, (\w+): 2 passed', result.stdout.rpartition('== build')[2]) == [*passed][1:]
+    assert bool(re.search(r'slowest.* s  \S*test_toy', result.stdout, re.DOTALL)) == ('long' in parts)
     toy.write('tests/functional/test_toy.py', 'import nowhere\n')
     output = toy.complaint('run-tests', 'functional')
     assert last_line(output).startswith('0 passed, ')
     assert "No module named 'nowhere'" in output.rpartition('\n== ')[2]
+
+
+@pytest.mark.parametrize('named, prepare, failure', [
+    ('4.3.7', 'pass', None), ('4.3.6', 'pass', 'is really 4.3.7'), ('4.3.7', 'raise Unavailable("no mirror")', 'cannot be set up: no mirror')])
+def test_run_tests_requires_the_broker_that_the_manual_names(toy, named, prepare, failure):
+    toy.write('tests/support/parts/releases.py', TOY_RELEASES.replace('pass', prepare))
+    toy.write('docs/operations/rabbitmq.md', f'## Tested versions\n\nRabbitMQ {named}.\n\nNot 4.3.7.\n')
+    toy.write('tests/functional/test_good.py', 'def test_good(): pass\n')
+    result = toy.run('run-tests', 'brokers')
+    assert result.returncode == bool(failure) and (failure or '3 passed, 0 failed') in result.stdout
+
+
+def test_run_tests_changes_its_seed_only_with_the_sources(toy, monkeypatch):
+    def seed():
+        return re.search(r'unit, plain: random: (\d+)', toy.complaint('run-tests', 'unit'))[1]
+
+    for name in 'CELADON_SEED', 'CEL_TEST_SEED':
+        monkeypatch.delenv(name, raising=False)
+    toy.add_tests(random='echo 1..1; echo "not ok 1 - $CEL_TEST_SEED"')
+    first, second = seed(), seed()
+    toy.write('new.c', 'int n;\n')
+    assert first == second != seed()
 
 
 @pytest.mark.parametrize('place', ['', 'def test_toy(): '])
