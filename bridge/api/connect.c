@@ -156,12 +156,21 @@ static void read_term(cel_ctx *ctx, bridge_connector *connector)
         warn_of_end(ctx, connector);
 }
 
+/* OpenSSL also loads a certificate beside a key of another type, and then sends no certificate. */
+static bool has_key_pair(const bridge_connect_config *config)
+{
+        return config->cert_file &&
+               !bridge_certificate_problem(config->cert_file,
+                                           config->key_file ? config->key_file : config->cert_file);
+}
+
 int bridge_connector_open(cel_ctx *ctx, bridge_connector *connector)
 {
         connector->files = look(connector->config);
         connector->look_at = has_files(connector->config) ? cel_time_add_ms(cel_ctx_now(ctx), LOOK_AGAIN_MS)
                                                           : CEL_TIME_NEVER;
         int r = open_clients(ctx, connector, &connector->clients);
+        connector->has_key_pair = has_key_pair(connector->config);
         if (r >= 0)
                 read_term(ctx, connector);
         return r;
@@ -177,8 +186,14 @@ static void reopen(cel_ctx *ctx, bridge_connector *connector, uint64_t files)
 {
         bridge_clients *clients = NULL;
         int r = open_clients(ctx, connector, &clients);
+        bool is_pair = has_key_pair(connector->config);
 
         connector->files = files;
+        if (r >= 0 && connector->has_key_pair && !is_pair) {
+                bridge_clients_release(CEL_TAKE(clients));
+                r = cel_fail(ctx, CEL_EINVAL, "the certificate %s does not match its private key",
+                             connector->config->cert_file);
+        }
         if (r < 0) {
                 cel_warn(ctx, "BRIDGE-TLS-NOT-RELOADED", "route=%s keeps using the previous TLS files: %s",
                          connector->name, cel_ctx_error_text(ctx, r));
@@ -186,6 +201,7 @@ static void reopen(cel_ctx *ctx, bridge_connector *connector, uint64_t files)
         }
         bridge_clients_release(connector->clients);
         connector->clients = clients;
+        connector->has_key_pair = is_pair;
         cel_info(ctx, "BRIDGE-TLS-RELOADED", "route=%s reloaded its TLS files", connector->name);
         read_term(ctx, connector);
 }

@@ -43,6 +43,7 @@ typedef struct bridge_connector {
         cel_time look_at;             /* when to look at the files again; CEL_TIME_NEVER: there are none */
         bridge_certificate_term term; /* of the certificate that the clients have */
         int64_t warn_ms;              /* when to warn of its end next, in ms since 1970 */
+        bool has_key_pair;            /* the certificate of the clients matches their private key */
 } bridge_connector;
 
 /* Open the clients; what stands above `clients` is filled in. On failure there is nothing to be closed.

@@ -118,6 +118,47 @@ TEST(a_certificate_without_its_key_is_not_used)
         world_fini(&w);
 }
 
+/* Does the connector use new files after this command? */
+static bool reloads_after(world *w, const char *command)
+{
+        bridge_clients *before = use_now(w);
+
+        in_folder(w, command);
+        fixture_advance_ms(&w->f, 1000);
+        bool is_reloaded = use_now(w) != before;
+        bridge_clients_release(before);
+        bridge_clients_release(w->clients);
+        return is_reloaded;
+}
+
+#define MAKE_RSA_PAIR "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=rsa -keyout rsa.key -out rsa.pem"
+
+TEST(a_half_finished_renewal_to_another_key_type_keeps_the_previous_files)
+{
+        world w;
+
+        world_init(&w);
+        CHECK(!reloads_after(&w, MAKE_RSA_PAIR "; cp rsa.key key"));
+        CHECK(reloads_after(&w, "cp rsa.pem cert"));
+        CHECK(!reloads_after(&w, "cp b.pem cert"));
+        CHECK(reloads_after(&w, "cp b.key key"));
+        world_fini(&w);
+}
+
+TEST(a_route_starts_with_a_key_of_another_type_and_follows_its_files)
+{
+        world w;
+
+        world_init(&w);
+        bridge_connector_close(&w.connector);
+        in_folder(&w, MAKE_RSA_PAIR "; cp rsa.key key");
+        CHECK_RESULT(fixture_spawn(&w.f, "open", open_connector, &w), 0);
+        CHECK(reloads_after(&w, "cp b.pem cert"));
+        CHECK(reloads_after(&w, "cp b.key key"));
+        CHECK(!reloads_after(&w, "cp rsa.pem cert"));
+        world_fini(&w);
+}
+
 /* They may not have been readable before. */
 TEST(files_are_read_again_when_the_rights_to_them_change)
 {

@@ -39,6 +39,11 @@ static int load_tls(cel_ctx *ctx, cel__amqp *amqp, uint64_t state)
         files->tried = state;
         if (r < 0)
                 return r;
+        if (amqp->tls && cel__tls_has_key_pair(amqp->tls) && !cel__tls_has_key_pair(tls)) {
+                cel_tls_unref(tls);
+                return cel_fail(ctx, CEL_EINVAL, "the certificate %s does not match its private key",
+                                files->cert);
+        }
         cel_tls_unref(amqp->tls);
         amqp->tls = tls;
         files->loaded = state;

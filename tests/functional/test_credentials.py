@@ -7,6 +7,7 @@ import hmac
 import json
 import os
 import shutil
+import subprocess
 import time
 import types
 
@@ -23,6 +24,10 @@ KEY = b'a-key-for-this-test-only-0123456789'
 def replace(path, text):
     path.with_suffix('.new').write_text(text, encoding='utf-8')
     os.rename(path.with_suffix('.new'), path)
+
+
+def write_rsa_key(path):
+    subprocess.run(['openssl', 'genrsa', '-out', path, '2048'], check=True, capture_output=True)
 
 
 @pytest.mark.sanitized
@@ -62,15 +67,24 @@ def test_tls_files_are_read_again_for_each_connection(bus, tmp_path):
         install(new[0], 'cert')
         reconnect()
         assert sum('TRANSPORT-SECRET-OLD' in line for line in caller.log.items()) == 1
+        write_rsa_key(tmp_path / 'key')  # OpenSSL does not compare an RSA key with an ECDSA certificate
+        reconnect()
+        assert sum('TRANSPORT-SECRET-OLD' in line for line in caller.log.items()) == 2
         install(new[1], 'key')
         bus.close_connections()
         caller.log.first(lambda line: 'Login was refused' in line, what='the login of the unknown successor')
     poll(lambda: 'successor' in bus.broker.log(), 'the new name in the log of the broker')
 
 
-def test_a_new_ca_file_is_read_without_a_restart(bus, tmp_path):
+@pytest.mark.parametrize('has_unusable_key', [False, True])
+def test_a_new_ca_file_is_read_without_a_restart(bus, tmp_path, has_unusable_key):
+    """A key of the wrong type does no harm if the broker asks for no certificate."""
+    client_files = {}
+    if has_unusable_key:
+        write_rsa_key(tmp_path / 'key')
+        client_files = {'ssl_cert_file': bus.broker.certificates.client('unused')[0], 'ssl_key_file': tmp_path / 'key'}
     shutil.copy(Certificates(tmp_path).ca, tmp_path / 'trusted')
-    url = bus.tls_url(ssl_ca_file=tmp_path / 'trusted')
+    url = bus.tls_url(ssl_ca_file=tmp_path / 'trusted', **client_files)
     with contextlib.closing(CCaller(types.SimpleNamespace(url=lambda: url), 't')) as caller:
         assert caller.cast('note') == Outcome(error='CEL_ETLS')
         shutil.copy(bus.broker.certificates.ca, tmp_path / 'trusted')
