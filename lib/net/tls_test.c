@@ -34,7 +34,7 @@ static void make_certificates(void)
                 "  openssl x509 -req -in $1.req -CA ca.pem -CAkey ca.key -days 3 -extfile $1.ext -out "
                 "$1.pem\n"
                 "}\n"
-                "sign server DNS:localhost,IP:127.0.0.1\n"
+                "sign server DNS:localhost,IP:127.0.0.1,DNS:dotted.test.\n"
                 "sign client DNS:client.test\n"
                 "openssl req -x509 $key -keyout stranger.key -out stranger.pem -subj '/CN=localhost' \\\n"
                 "  -addext subjectAltName=DNS:localhost\n"
@@ -201,6 +201,19 @@ TEST_BOTH(client_and_server_talk_and_part_with_a_goodbye)
         CHECK_INT(fixture_actor_wait(&t.f, client), 0);
         CHECK_INT(fixture_actor_wait(&t.f, server), 0);
         two_free(&t);
+}
+
+TEST_BOTH(a_name_with_a_final_dot_matches_a_certificate_with_or_without_that_dot)
+{
+        for (int has_dot = 0; has_dot <= 1; has_dot++) {
+                two t = two_new();
+
+                t.client.host = has_dot ? "dotted.test." : "localhost.";
+                fixture_actor *server = fixture_act(&t.f, kind, "server", talk, &t.server);
+                CHECK_INT(fixture_actor_wait(&t.f, fixture_act(&t.f, kind, "client", talk, &t.client)), 0);
+                CHECK_INT(fixture_actor_wait(&t.f, server), 0);
+                two_free(&t);
+        }
 }
 
 TEST_BOTH(a_line_before_tls_may_come_together_with_its_beginning)
