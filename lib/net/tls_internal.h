@@ -43,8 +43,12 @@ typedef struct tls_stream {
         bool below_failed;         /* a read from `below` failed */
         bool put_failed;           /* a write to `below` failed; a read may reveal why */
         bool below_ended;
-        bool refused; /* see cel__tls_is_refused() */
+        bool refused;                   /* see cel__tls_is_refused() */
+        bool certificate_was_requested; /* by an HTTP server, since the last write */
 } tls_stream;
+
+/* After a write of an HTTP client: the server may ask for the client certificate once more. */
+void tls_permit_certificate_request(tls_stream *stream);
 
 /* cel_tls_new() without a ctx: on CEL_EINVAL, the message is in `error`. With `for_http`, no CA is trusted
  * until cel__tls_trust(). */
