@@ -40,7 +40,10 @@ void retry_choose_host(retry_plan *r, size_t host)
 
 void retry_begin_beside(retry_plan *r, const retry_plan *other)
 {
-        retry_choose_host(r, retry_last_host(other));
+        size_t host = retry_last_host(other);
+
+        retry_choose_host(r, host);
+        r->skipped_addresses[host] = other->skipped_addresses[host];
 }
 
 /* In turn, or by chance: any but the last one, which has just failed. */

@@ -16,6 +16,8 @@ typedef struct retry_plan {
         bool chosen;                      /* the next host is the one at `at`, whatever the strategy */
         int64_t failures;                 /* attempts that failed, one after the other */
         int64_t wait_ms;                  /* the last wait, without schedule */
+        /* For each host of the URL, the number of its addresses that are tried last. Each failed handshake adds one. */
+        unsigned skipped_addresses[CEL__URL_HOSTS_MAX];
 } retry_plan;
 
 /* How the last attempt ended. */
@@ -34,7 +36,7 @@ size_t retry_last_host(const retry_plan *r);
 /* Try this host next. */
 void retry_choose_host(retry_plan *r, size_t host);
 
-/* Begin with the host that another plan has tried last: it is up. Before the first attempt, for the same hosts. */
+/* Begin with the host and the address that another plan has tried last: it is up. Before the first attempt, for the same hosts. */
 void retry_begin_beside(retry_plan *r, const retry_plan *other);
 
 /* Which host to try next, by its place in the URL. */

@@ -160,3 +160,16 @@ TEST(with_shuffle_the_next_host_is_any_other)
         retry_init(&r, &options, 1);
         CHECK(retry_host(&r) == 0 && retry_host(&r) == 0);
 }
+
+TEST(a_brief_connection_begins_with_the_address_that_works)
+{
+        retry_plan open, brief;
+
+        retry_init(&open, &oslo, 3);
+        size_t host = retry_host(&open);
+        open.skipped_addresses[host] = 1;
+        retry_init(&brief, &oslo, 3);
+        retry_begin_beside(&brief, &open);
+        CHECK_INT(retry_host(&brief), host);
+        CHECK_INT(brief.skipped_addresses[host], 1);
+}

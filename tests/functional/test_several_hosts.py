@@ -12,6 +12,7 @@ from oslo_config import cfg
 from parts import Client, Publisher, bridge_config, check_config, declared, poll, process, route, run_program
 from parts.entry import ORDERS, entry_config
 from parts.ledger import Ledger
+from parts.proxy import AmqpProxy, cut_before
 from parts.rabbitmq import PASSWORD, USER
 from parts.senders import Senders
 
@@ -94,6 +95,22 @@ def test_each_host_is_checked(bus, api, tmp_path, command):
 
 
 # --- Classic queues ---
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('last_frame', ['protocol', 'connection.open'])
+def test_an_address_that_accepts_and_fails_does_not_hide_the_next_address(bus, ask, last_frame):
+    """The addresses of localhost are 127.0.0.1 and ::1, in this order."""
+    with AmqpProxy(bus.broker.port) as broken, AmqpProxy(bus.broker.port, broken.port, '::1') as working:
+        failures = broken.at('client', last_frame, cut_before, times=1000).happened
+        bridge, client = ask(bus.url(host='localhost', port=broken.port), ORDERS)
+        bridge.ready()
+        poll(lambda: client.send('/orders')[0] == 202, 'a confirmed request')
+        failures_at_start = len(failures)
+        cut = working.at('client', 'basic.publish', cut_before)
+        poll(lambda: client.send('/orders')[0] == 202, 'a confirmed request after the reconnect')
+        assert len(cut.happened) == 1 and len(failures) == failures_at_start > 0
+        assert bridge.drain() == 0
 
 
 def routes_of_each_kind(api, **changes):

@@ -154,7 +154,7 @@ class AmqpProxy:
         self._lock = threading.Lock()
         self._pairs = []
         self.port = port or process.free_port()
-        self._listener = Listener(socket.AF_INET, (host, self.port), self._on_connection)
+        self._listener = Listener(socket.AF_INET6 if ':' in host else socket.AF_INET, (host, self.port), self._on_connection)
 
     def __enter__(self):
         return self
