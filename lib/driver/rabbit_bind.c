@@ -289,7 +289,7 @@ static void note_bound(cel_ctx *ctx, rabbit *bus, rabbit_binding *b)
         bool is_found = awaited && !is_awaited(bus, b->exchange, b->queue); /* the queue's last missing key */
 
         if (b->passive && (is_found || b->refused))
-                cel_info(NULL, "TRANSPORT-RESTORED", "queue \"%s\" is restored", b->queue);
+                cel_info(NULL, "TRANSPORT-RESTORED", "queue \"%s\" is usable again", b->queue);
         else if (is_found)
                 cel_info(NULL, "TRANSPORT-EXCHANGE-FOUND",
                          "exchange \"%s\" exists now: queue \"%s\" is bound to it", b->exchange, b->queue);

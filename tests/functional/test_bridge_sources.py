@@ -163,7 +163,7 @@ def test_a_queue_that_is_deleted_and_made_again_is_consumed_again(bus, api, star
     publish(bus, b'x')
 
     assert api.requests.get(0).body == b'x'
-    assert bridge.wait_log('TRANSPORT-RESTORED').text.endswith('queue "jobs" is restored')
+    assert bridge.wait_log('TRANSPORT-RESTORED').text.endswith('queue "jobs" is usable again')
     assert bridge.drain() == 0
 
 
