@@ -52,12 +52,9 @@ static void note_denial(cel_ctx *ctx, rabbit *bus, const char *exchange)
 int rabbit_publish_by_exchange(cel_ctx *ctx, rabbit *bus, const cel_message *message, unsigned flags)
 {
         const char *exchange = message->exchange ? message->exchange : "";
-
-        bus->refs++; /* the transport may be closed during the wait */
         int r = cel__amqp_publish(ctx, choose_channel(bus, exchange), message, flags);
 
         if (r == CEL_EACCESS)
                 note_denial(ctx, bus, exchange);
-        rabbit_unref(bus);
         return r;
 }
