@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """One of three nodes is lost, with default settings and mixed queue types. Only the work that needs its classic queues may stop.
 
-CI kills the node. `make soak-lost-node` also stops and freezes the node. tests/simulator/unavailable_test.c checks the time limits."""
+CI kills the node. `make soak-lost-node` also stops, freezes, partitions and removes the node. unavailable_test.c and failover_test.c in
+tests/simulator check the time limits."""
 
 import collections
 import contextlib
@@ -20,7 +21,7 @@ import yaml
 from parts import Admin, Client, process, program, releases
 from parts.bridge import documented_config, run_program
 from parts.cluster import Cluster
-from parts.proxy import AmqpProxy
+from parts.proxy import AmqpProxy, cut_before
 from parts.rabbitmq import PASSWORD, USER, Vhost
 from parts.waiting import PATIENCE_S, Feed, poll
 
@@ -80,7 +81,7 @@ class Site:
         self.cluster = stack.enter_context(Cluster(version=releases.NEWEST, frugal=True))
         *survivors, self.node = self.cluster.nodes
         self.bus = Vhost(survivors[0], self.cluster.vhost().name)
-        self.url = 'rabbit://' + ','.join(f'{USER}:{PASSWORD}@127.0.0.1:{node.port}' for node in survivors) + f'/{self.bus.name}'
+        self.url = self.url_of(survivors)
         self.proxy = AmqpProxy(self.node.port)
         self.is_over = threading.Event()
         self.orders = []
@@ -91,6 +92,9 @@ class Site:
             declare(Vhost(self.node, self.bus.name), queue)
         for queue, kind in {'audit': 'classic', 'added': 'classic', 'jobs': 'quorum'}.items():
             declare(self.bus, queue, kind)
+
+    def url_of(self, nodes):
+        return 'rabbit://' + ','.join(f'{USER}:{PASSWORD}@127.0.0.1:{node.port}' for node in nodes) + f'/{self.bus.name}'
 
     def respond(self, request):
         if name_of(request) == 'payment-1':
@@ -111,11 +115,26 @@ class Site:
     def start_service(self, *arguments):
         return self.stack.enter_context(contextlib.closing(Service(*arguments)))
 
-    def send_orders(self, port):
+    def send_orders(self, port, path='/orders'):
         with contextlib.closing(Client(port)) as client:
             while not self.is_over.wait(0.2) and len(self.orders) < ORDERS_MAX:
-                name = f'order-{len(self.orders)}'
-                self.orders.append((name, client.send('/orders', json.dumps({'id': name}).encode())[0]))
+                name = f'{path}-{len(self.orders)}'
+                self.orders.append((name, client.send(path, json.dumps({'id': name}).encode())[0]))
+
+    def await_accepted_orders(self, path, count):
+        """Wait until so many further requests in a row have got 202."""
+        start = len(self.orders)
+        poll(lambda: [status for name, status in self.orders[start:] if name.startswith(path)][-count:] == [202] * count,
+             f'{count} accepted requests for {path}', RECOVERY_S)
+
+    @contextlib.contextmanager
+    def publishing_through_last_node(self):
+        """Gives a URL with two nodes. Within the block, only the last node admits publishers, and only the first node admits consumers."""
+        proxies = {b':consume': self.proxy, b':publish': self.stack.enter_context(AmqpProxy(self.bus.broker.port))}
+        rules = [proxy.at('client', 'connection.start-ok', cut_before, times=1000, containing=name) for name, proxy in proxies.items()]
+        yield self.url_of(proxies.values())
+        for rule in rules:
+            rule.cancel()
 
     def await_requests(self, *names):
         self.api.requests.wait_for_each(names, name_of, RECOVERY_S)
@@ -211,6 +230,66 @@ def test_a_lost_node_stops_only_its_own_queues(site, start_bridge, note, fault):
     assert not any(site.bus.empty(queue) for queue in ('celadon.dead.shop', 'celadon.dead.payments', 'jobs.dead'))
     # A frozen dead-letter queue confirms nothing, so the publishing connection may fail over.
     assert not [line for line in bridge.lines('TRANSPORT-DOWN') if fault != 'suspend' or ':consume:' in line.text]
+
+
+@soak
+@pytest.mark.newest
+def test_publishers_leave_a_partitioned_node_and_lose_no_accepted_request(site, ask, note):
+    queues = 'jobs', 'added', 'legacy'  # a quorum queue, and a classic queue on each side of the partition
+    inbound = [{'name': f'in-{queue}', 'from': {'http': f'/{queue}'}, 'to': {'queue': queue}} for queue in queues]
+    for queue in queues:
+        declare(site.bus, f'celadon.dead.{queue}', 'quorum')
+    port = process.free_port()
+    with site.publishing_through_last_node() as url:
+        site.start_service('rpc', url, 'books').await_line('serving')
+        bridge, _ = ask(url, *inbound, *map(site.route, queues), port=port)
+        bridge.ready()
+        senders = [ThreadPoolExecutor().submit(site.send_orders, port, f'/{queue}') for queue in queues]
+        for queue in queues:
+            site.await_accepted_orders(f'/{queue}', 3)
+
+    with site.cluster.partitioned(site.node):
+        cut_at = time.monotonic()
+        client = site.start_service('rpc', site.url, 'client', 'books')
+        for path in '/jobs', '/added':
+            site.await_accepted_orders(path, 20)
+        site.await_requests(*(name for name, status in site.orders if status == 202 and not name.startswith('/legacy')))
+        note(f'a new RPC client had a reply after {client.await_reply(cut_at):.0f} s')
+
+    site.await_accepted_orders('/legacy', 3)
+    site.is_over.set()
+    for sender in senders:
+        sender.result()
+    site.await_requests(*(name for name, status in site.orders if status == 202))
+    assert bridge.drain() == 0
+    deliveries = collections.Counter(map(name_of, site.api.requests.items()))
+    statuses = collections.Counter(status for _, status in site.orders)
+    note(f'statuses: {dict(statuses)}; duplicates: {deliveries.total() - len(deliveries)}')
+    assert statuses.keys() <= {202, 503, 504} and deliveries.keys() <= dict(site.orders).keys()
+    assert not any(site.bus.empty(f'celadon.dead.{queue}') for queue in queues)
+
+
+@soak
+@pytest.mark.newest
+def test_the_removal_of_a_node_is_logged_as_the_loss_of_its_dead_letters(site, start_bridge):
+    def listed_queue():
+        """With the command of "Replace a node" in the manual."""
+        rows = site.bus.broker.ctl('list_queues', '-p', site.bus.name, 'name', 'type', 'pid', 'state', 'messages')
+        print(rows)
+        return next(row for row in rows.splitlines() if row.startswith('celadon.dead.audit'))
+
+    bridge = start_bridge(yaml.dump({'transport': site.url, 'routes': [site.route('audit')]}), services=False).ready()
+    send(site.bus, 'audit', 'bad-1')
+    bridge.wait_log('BRIDGE-DEAD-LETTER')
+    assert site.node.name in listed_queue()
+    site.lose_node('shut_down')
+    await_log(bridge, 'TRANSPORT-NOT-RESTORED', 'celadon.dead.audit')
+    assert site.node.name in listed_queue()
+    site.cluster.ctl('forget_cluster_node', site.node.name)
+    await_log(bridge, 'TRANSPORT-QUEUE-LOST', 'celadon.dead.audit')
+    send(site.bus, 'audit', 'bad-2')
+    await_log(bridge, 'BRIDGE-DEAD-LETTER', 'key=bad-2')
+    assert [name_of(message) for message in site.bus.empty('celadon.dead.audit')] == ['bad-2']
 
 
 @contextlib.contextmanager

@@ -2,7 +2,7 @@
 """The services of test_lost_node.py, with default settings. Each prints its results as lines.
 
     lost_node_service.py workers URL             the job "long" lasts until a line arrives on standard input
-    lost_node_service.py rpc URL SERVES CALLS    serves one topic, and calls another topic
+    lost_node_service.py rpc URL SERVES [CALLS]  serves one topic, and calls another topic
 """
 
 import asyncio
@@ -32,12 +32,16 @@ class Endpoint:
         return value
 
 
-def run_rpc(url, serves, calls):
+def run_rpc(url, serves, calls=None):
     import oslo_messaging
     from oslo_config import cfg
 
     transport = oslo_messaging.get_rpc_transport(cfg.CONF, f'celadon+{url}')
     oslo_messaging.get_rpc_server(transport, oslo_messaging.Target(topic=serves, server='host'), [Endpoint()], executor='threading').start()
+    print('serving', flush=True)
+    if not calls:
+        sys.stdin.readline()
+        return
     client = oslo_messaging.RPCClient(transport, oslo_messaging.Target(topic=calls), timeout=4)
     for _ in range(CALLS_MAX):
         with contextlib.suppress(oslo_messaging.MessagingException):
