@@ -78,6 +78,7 @@ static void read_url(bridge_decoder *d, const bridge_schema_field *field, const 
                 bridge_report_node(d->report, node, "\"%s\": %s", field->key, why);
                 return;
         }
+        bridge_find_secret_pitfalls(d, node);
         filled.text = url;
         bridge_read_template(d, &filled, BRIDGE_TEMPLATE_URL, "\"url\"", &to->url_template);
         if (!to->url_template)

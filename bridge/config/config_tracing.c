@@ -101,6 +101,7 @@ static void read_header(bridge_decoder *d, const bridge_yaml_node *header, bridg
         char *name = NULL, *value = NULL;
 
         put_header_value(d, header, &filled);
+        bridge_find_secret_pitfalls(d, header);
         d->out_of_memory |= filled.error == CEL_ENOMEM;
         if (filled.error == CEL_ETOOBIG)
                 problem = "is too long with its secrets; use 8192 bytes at most (fixed limit)";

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/config/config_transport.h"
 
+#include "bridge/config/sections.h"
 #include "bridge/config/transport_url.h"
 #include "bridge/yaml/checks.h"
 #include "bridge/yaml/fingerprint.h"
@@ -34,6 +35,8 @@ static bool read_url(bridge_decoder *d, const char *key, const bridge_yaml_node 
                 d->out_of_memory = true;
         else if (r < 0)
                 bridge_report_node(d->report, node, "\"%s\" is invalid: %s", key, why);
+        else
+                bridge_find_secret_pitfalls(d, node);
         broker->written = bridge_own(d, strdup(node->text), free_url);
         return r >= 0 && broker->url && broker->written;
 }

@@ -105,6 +105,33 @@ void bridge_read_condition(bridge_decoder *d, const bridge_yaml_node *node, cons
         *ret_condition = bridge_own(d, condition, free_condition);
 }
 
+static void warn_if_secret_ends_in_space(bridge_decoder *d, const bridge_yaml_node *node, const char *text,
+                                         size_t n)
+{
+        cel_auto_free char *reference = strndup(text, n);
+        char why[BRIDGE_SECRET_WHY_BYTES];
+        bridge_secret secret;
+
+        d->out_of_memory |= !reference;
+        if (!reference || bridge_secret_read(reference, &secret, why) < 0)
+                return;
+        if (strchr(" \t", secret.bytes[secret.n - 1]))
+                bridge_warn_unless_intended(
+                        d, node,
+                        "the secret in %.200s ends in a space or a tab, which counts as part of the secret; remove that character",
+                        reference);
+        bridge_secret_wipe(&secret);
+}
+
+void bridge_find_secret_pitfalls(bridge_decoder *d, const bridge_yaml_node *node)
+{
+        if (d->without_secrets)
+                return;
+        warn_if_secret_ends_in_space(d, node, node->text, strlen(node->text));
+        for (const char *open = node->text; (open = strchr(open, '{')); open++)
+                warn_if_secret_ends_in_space(d, node, open + 1, strcspn(open + 1, "{|}"));
+}
+
 bool bridge_check_secret(bridge_decoder *d, const bridge_schema_field *field, const bridge_yaml_node *node)
 {
         char why[BRIDGE_SECRET_WHY_BYTES] = "";
@@ -118,7 +145,9 @@ bool bridge_check_secret(bridge_decoder *d, const bridge_schema_field *field, co
         }
         bool is_good = !bridge_has_control(secret.bytes, secret.n);
         bridge_secret_wipe(&secret);
-        if (!is_good)
+        if (is_good)
+                bridge_find_secret_pitfalls(d, node);
+        else
                 bridge_report_node(
                         d->report, node,
                         "the secret in \"%s\" has a control character, which is not allowed in an HTTP "
