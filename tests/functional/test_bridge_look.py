@@ -374,3 +374,26 @@ def test_an_address_that_another_program_has_is_wrong(bus, start_bridge, tmp_pat
     status, findings = look('check', '--online', bridge.config_path)
     risk = f'a bridge already listens at http://127.0.0.1:{port}: a second bridge cannot start at this address'
     assert status == 0 and risk in findings['risk']
+
+
+@pytest.mark.sanitized
+def test_an_exchange_that_another_route_declares_is_not_missing(bus, api, tmp_path):
+    def outbound(name, **source):
+        return {'name': name, 'from': source, 'to': {'url': api.url}}
+
+    def inbound(name, **target):
+        return {'name': name, 'from': {'http': f'/{name}'}, 'to': target}
+
+    routes = [inbound('publisher', exchange='shop', routing_key='a'),
+              outbound('binder', binding={'exchange': 'shop', 'queue': 'b', 'keys': ['#']}),
+              outbound('listener', notifications={'exchange': 'shop', 'pool': 'p'}),
+              outbound('owner', binding={'exchange': 'shop', 'queue': 'o', 'keys': ['#'], 'declare_exchange': True}),
+              inbound('caller', rpc={'exchange': 'calls', 'topic': 't', 'method': 'm'}),
+              outbound('server', rpc={'exchange': 'calls', 'topic': 't', 'server': 's'}),
+              inbound('notifier', notifications={'exchange': 'events', 'event_type': 'a'}),
+              inbound('early', exchange='events', routing_key='a'),
+              inbound('mistyped', exchange='shops', routing_key='a')]
+    status, findings = look('check', '--online', write(tmp_path, bridge_config(bus.url(), *routes, http={'listen': '127.0.0.1:0'})))
+    early, mistyped = (risk for risk in findings['risk'] if 'exchange "' in risk)
+    assert status == 0 and 'route "notifier" declares it' in early and 'another program' in mistyped
+    assert sum('declares exchange' in finding for finding in findings['fine']) == 4
