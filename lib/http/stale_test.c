@@ -2,6 +2,7 @@
  *
  * When connections are reused, and a server that ends its kept connections again and again. */
 #include "fixture.h"
+#include "http/http.h"
 #include "http/test_server.h"
 #include "test.h"
 
@@ -144,6 +145,54 @@ TEST(a_connection_is_left_before_its_server_closes_it)
                 CHECK_INT(atomic_load(&s.connections), 1 + i / 2);
                 fixture_advance_ms(&f, pauses_ms[i]);
         }
+        CHECK_RESULT(fixture_spawn(&f, "closer", free_client, &k), 0);
+        fixture_free(&f);
+        server_stop(&s);
+}
+
+/* A TLS renegotiation whose last bytes arrive between a write and the next read. A real server rarely hits that instant. */
+static struct {
+        const cel__stream_ops *socket;
+        unsigned blocked_writes;
+        bool is_over;
+} renegotiation;
+
+static ssize_t write_after_renegotiation(cel__stream *stream, const void *bytes, size_t n, int *ret_needs)
+{
+        if (renegotiation.is_over)
+                return renegotiation.socket->try_write(stream, bytes, n, ret_needs);
+        *ret_needs = ++renegotiation.blocked_writes == 1 ? CEL__WRITABLE : CEL__READABLE;
+        return CEL_EAGAIN;
+}
+
+static ssize_t read_end_of_renegotiation(cel__stream *stream, void *bytes, size_t n, int *ret_needs)
+{
+        renegotiation.is_over = renegotiation.blocked_writes > 1;
+        return renegotiation.socket->try_read(stream, bytes, n, ret_needs);
+}
+
+TEST(a_request_is_sent_after_a_read_has_finished_a_renegotiation)
+{
+        keeper k = {.tally.method = "POST"};
+        fixture f = fixture_new();
+        server s;
+
+        server_start(&s, serve_answers, HELLO);
+        k.tally.port = s.port;
+        CHECK_RESULT(fixture_spawn(&f, "opener", open_client, &k), 0);
+        fixture_wait(&f, fixture_spawn(&f, "sender", send_kept, &k));
+
+        cel__http_connection *idle =
+                cel__container(k.client->connections[CEL__HTTP_IDLE].next, cel__http_connection, node);
+        cel__stream_ops ops = *idle->stream->ops;
+        ops.try_write = write_after_renegotiation;
+        ops.try_read = read_end_of_renegotiation;
+        renegotiation.socket = idle->stream->ops;
+        idle->stream->ops = &ops;
+        idle->https = true;
+        fixture_wait(&f, fixture_spawn(&f, "sender", send_kept, &k));
+        CHECK(renegotiation.is_over);
+        CHECK_INT(k.tally.answered, 2);
         CHECK_RESULT(fixture_spawn(&f, "closer", free_client, &k), 0);
         fixture_free(&f);
         server_stop(&s);

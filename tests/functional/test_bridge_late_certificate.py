@@ -1,17 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """APIs that ask for the client certificate after they have read the path. lib/net/tls_renegotiation_test.c tests the limits."""
 
-import contextlib
 import json
 import pathlib
 import socket
-import threading
 
 import pytest
 
 from parts import Certificates, bridge_config, poll, process
-from parts.api import Listener
-from parts.waiting import Feed
 
 pytestmark = [pytest.mark.long, pytest.mark.sanitized]
 
@@ -97,42 +93,3 @@ def test_a_late_refusal_of_the_certificate_keeps_the_event(bus, api, apache_url,
     assert bridge.drain() == 0
     assert not api.requests.items() and not bridge.lines('BRIDGE-DEAD-LETTER')
     poll(lambda: all(bus.queue(name).ready == 1 for name in clients), 'the requeued events')
-
-
-def renegotiate_after_each_response(context, connection, requests):
-    from OpenSSL import SSL
-
-    peer = SSL.Connection(context, connection)
-    peer.set_accept_state()
-    peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    with connection, contextlib.suppress(SSL.Error):
-        while request := peer.recv(16384):
-            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the response and the HelloRequest arrive together
-            peer.sendall(b'HTTP/1.1 204 No Content\r\n\r\n')
-            peer.renegotiate()
-            peer.do_handshake()
-            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
-            requests.append(request)
-
-
-def test_a_request_is_sent_after_a_renegotiation_of_its_pooled_connection(bus, certificates, start_bridge):
-    """It depends on timing whether a read or a write finishes the handshake, so the test sends many requests."""
-    from OpenSSL import SSL
-
-    context, requests, port = SSL.Context(SSL.TLS_METHOD), Feed('requests'), process.free_port()
-    certificate, key = certificates.server('localhost')
-    context.set_max_proto_version(SSL.TLS1_2_VERSION)
-    context.use_certificate_file(certificate)
-    context.use_privatekey_file(key)
-
-    def serve(connection):
-        threading.Thread(target=renegotiate_after_each_response, args=(context, connection, requests), daemon=True).start()
-
-    bodies = [b'%d' % number for number in range(200)]
-    route = filled_route(bus, 'orders', f'https://localhost:{port}/', certificates, (), bodies, concurrency=2)
-    with contextlib.closing(Listener(socket.AF_INET, ('127.0.0.1', port), serve)):
-        bridge = start_bridge(bridge_config(bus.url(), route), services=False).ready()
-        requests.wait_for(len(bodies))
-        assert bridge.drain() == 0
-    assert sorted(request.rpartition(b'\n')[2] for request in requests.items()) == sorted(bodies)
-    assert all(b'x-celadon-attempt: 1\r' in request.lower() for request in requests.items())
