@@ -179,11 +179,23 @@ int bridge_route_new(cel_ctx *ctx, bridge_fleet *fleet, unsigned generation,
         return 0;
 }
 
+/* Would a reload replace a usable client certificate by a half-renewed pair of files? */
+static bool loses_key_pair(const bridge_route *route)
+{
+        if (!route->config->to.connect.cert_file || bridge_target_has_key_pair(route->target))
+                return false;
+        const bridge_route *previous = bridge_names_get(&route->fleet->by_name, route->config->name);
+        return previous && bridge_target_has_key_pair(previous->target);
+}
+
 int bridge_route_start(cel_ctx *ctx, bridge_route *route, bool alone)
 {
         const bridge_route_config *config = route->config;
         int r = bridge_target_open(ctx, config, &route->fleet->commons, &route->target);
 
+        if (r >= 0 && loses_key_pair(route))
+                r = cel_fail(ctx, CEL_EINVAL, "the certificate %s does not match its private key",
+                             config->to.connect.cert_file);
         if (r < 0)
                 return cel_fail(ctx, r, "route \"%s\": %s", config->name, cel_ctx_error_text(ctx, r));
         bridge_circuit_follow_server(ctx, route);

@@ -274,6 +274,11 @@ bridge_certificate_term bridge_target_certificate(const bridge_target *target)
         return target->connector.term;
 }
 
+bool bridge_target_has_key_pair(const bridge_target *target)
+{
+        return target->connector.has_key_pair;
+}
+
 const char *bridge_target_credentials(const bridge_target *target)
 {
         const bridge_token_place *place = target->tokens.place;

@@ -37,6 +37,9 @@ int bridge_target_send(cel_ctx *ctx, bridge_target *target, const cel_http_reque
 /* Until when the certificate is good that the bridge shows the API. */
 bridge_certificate_term bridge_target_certificate(const bridge_target *target);
 
+/* Is there a client certificate that matches its private key? */
+bool bridge_target_has_key_pair(const bridge_target *target);
+
 /* The header's value that was sent last; NULL: none. Borrowed until the next wait. */
 const char *bridge_target_credentials(const bridge_target *target);
 

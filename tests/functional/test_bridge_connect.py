@@ -76,6 +76,27 @@ def test_events_wait_until_a_certificate_that_has_expired_is_renewed(bus, secure
     assert bus.queue(DEAD).ready == 0
 
 
+@pytest.mark.sanitized
+@pytest.mark.parametrize('algorithm', ['ed25519', 'ec -pkeyopt ec_paramgen_curve:prime256v1'], ids=['other_type', 'same_type'])
+def test_a_reload_during_a_renewal_keeps_the_previous_certificate(bus, secure_api, start_bridge, tmp_path, algorithm):
+    api, before = secure_api, len(secure_api.answered)
+    certificate, key = (shutil.copy(file, tmp_path) for file in api.certificates.client('first'))
+    tls = {'ca_file': api.certificates.ca, 'client_certificate': certificate, 'client_key': key}
+
+    def config(timeout):
+        return bridge_config(bus.url(), route(api.https_url, to=target(api, tls=tls, timeout=timeout)))
+
+    bridge = start_bridge(config('20s')).ready()
+    subprocess.run(['openssl', 'genpkey', '-algorithm', *algorithm.split(), '-out', key], check=True)
+    bridge.reload(config('21s'), expect='BRIDGE-RELOAD-FAILED')
+    assert 'does not match its private key' in bridge.wait_log('BRIDGE-RELOAD-FAILED').text
+    bus.publish(notification())
+    assert api.answered.get(before).headers['x-client'] == 'CN=first'
+    shutil.copy(api.certificates.client('first')[1], key)
+    bridge.reload(config('21s'))
+    assert bridge.drain() == 0
+
+
 def test_an_api_that_wants_a_certificate_is_named_as_that(bus, secure_api, start_bridge):
     tls = {'ca_file': secure_api.certificates.ca}
     bridge = start_bridge(bridge_config(bus.url(), route(secure_api.https_url, max_attempts=1, to=target(secure_api, tls=tls)))).ready()
