@@ -394,6 +394,7 @@ def test_an_exchange_that_another_route_declares_is_not_missing(bus, api, tmp_pa
               inbound('early', exchange='events', routing_key='a'),
               inbound('mistyped', exchange='shops', routing_key='a')]
     status, findings = look('check', '--online', write(tmp_path, bridge_config(bus.url(), *routes, http={'listen': '127.0.0.1:0'})))
-    early, mistyped = (risk for risk in findings['risk'] if 'exchange "' in risk)
+    binder, early, listener, mistyped = sorted(risk for risk in findings['risk'] if 'exchange "' in risk)
+    assert all('route "owner" declares' in risk and 'can miss the first events' in risk for risk in (binder, listener))
     assert status == 0 and 'route "notifier" declares it' in early and 'another program' in mistyped
-    assert sum('declares exchange' in finding for finding in findings['fine']) == 4
+    assert sum('declares exchange' in finding for finding in findings['fine']) == 2
