@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import threading
@@ -26,6 +27,7 @@ from parts.rabbitmq import PASSWORD, USER, Vhost
 from parts.waiting import PATIENCE_S, Feed, poll
 
 SERVICE = pathlib.Path(__file__).parents[1] / 'support/lost_node_service.py'
+PROCEDURES = pathlib.Path(__file__).parents[2] / 'docs/operations/routine-procedures.md'
 RECOVERY_S = 120 + PATIENCE_S  # the other nodes consider a frozen node down after 75 s
 ORDERS_MAX = 5000
 LOST_QUEUES = 'legacy', 'legacy-jobs', 'celadon.dead.audit'
@@ -272,19 +274,23 @@ def test_publishers_leave_a_partitioned_node_and_lose_no_accepted_request(site, 
 @soak
 @pytest.mark.newest
 def test_the_removal_of_a_node_is_logged_as_the_loss_of_its_dead_letters(site, start_bridge):
-    def listed_queue():
+    def check_listing():
         """With the command of "Replace a node" in the manual."""
-        rows = site.bus.broker.ctl('list_queues', '-p', site.bus.name, 'name', 'type', 'pid', 'state', 'messages')
-        print(rows)
-        return next(row for row in rows.splitlines() if row.startswith('celadon.dead.audit'))
+        expression = re.search('rabbitmqctl eval "(.*?)"', PROCEDURES.read_text(), re.DOTALL)[1]
+        listing = site.bus.broker.ctl('eval', expression.replace('rabbit@$OLD', site.node.name))
+        assert sorted(re.findall(r'queue,\s*<<"(.*?)">>', listing)) == sorted(LOST_QUEUES), listing
 
     bridge = start_bridge(yaml.dump({'transport': site.url, 'routes': [site.route('audit')]}), services=False).ready()
     send(site.bus, 'audit', 'bad-1')
     bridge.wait_log('BRIDGE-DEAD-LETTER')
-    assert site.node.name in listed_queue()
+    site.node.suspend()
+    try:
+        check_listing()
+    finally:
+        site.node.resume()
     site.lose_node('shut_down')
     await_log(bridge, 'TRANSPORT-NOT-RESTORED', 'celadon.dead.audit')
-    assert site.node.name in listed_queue()
+    check_listing()
     site.cluster.ctl('forget_cluster_node', site.node.name)
     await_log(bridge, 'TRANSPORT-QUEUE-LOST', 'celadon.dead.audit')
     send(site.bus, 'audit', 'bad-2')

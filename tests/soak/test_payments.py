@@ -584,12 +584,12 @@ def test_the_ca_and_the_certificates_are_rotated(deployment):
 @not_in_ci
 @pytest.mark.parametrize('names', [['rabbit3'], ['rabbit4', 'rabbit3']], ids=['old_name', 'new_name'])
 def test_a_node_is_replaced(deployment, names):
-    list_queues, forget, join, grow = procedure('Replace a node')
+    list_classic_queues, forget, join, grow = procedure('Replace a node')
     node = deployment.hosts['rabbit3']
     with open_shop(deployment) as shop, shop.traffic(LIGHT_TRAFFIC_PER_S, avoiding=node):
         for new in (replaced('rabbit3').replace('rabbit3', name) for name in names):
             old = node.name
-            assert 'payments\tquorum' in deployment.run(list_queues)
+            assert 'payments' not in deployment.run(list_classic_queues, OLD=old)
             deployment.erase(node)
             deployment.run(forget, OLD=old)
             deployment.rename(node, new)
