@@ -144,6 +144,54 @@ def test_a_replay_does_not_hand_the_dead_letters_own_address_to_a_route(bus, api
     assert [request.path for request in api.requests.wait_for(2)] == [f'/{QUEUE}'] * 2
 
 
+def deaths(*addresses):
+    """An x-death header, from the queue, the exchange and the routing key of each entry."""
+    return {'x-death': [{'queue': queue, 'reason': 'rejected' if queue == QUEUE else 'expired', 'count': 1, 'exchange': exchange, 'routing-keys': [key]}
+                        for queue, exchange, key in addresses]}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('kind', ['classic', 'republished'])
+def test_a_negative_condition_holds_for_each_address_that_may_be_the_original(bus, kind):
+    bus.bind_queue(DEAD, 'shop', ['#'], durable=True, arguments=TYPES[kind])
+    ids = {}
+    for key in 'order.paid', 'order.viewed':
+        letters = {
+            'own address': ('shop', key, deaths(('wait', 'retries', '5s'))),
+            'earlier death': ('', DEAD, deaths((QUEUE, '', QUEUE), ('wait', 'shop', key))),
+            'third queue': ('', DEAD, deaths(('wait', 'retries', '5s'), ('intake', 'shop', key))),
+            'spring': ('', DEAD, {'x-original-exchange': 'shop', 'x-original-routingKey': key}),
+        }
+        for name, (exchange, own_key, headers) in letters.items():
+            ids.setdefault(key, []).append(f'{key}: {name}')
+            bus.publish(b'{}', exchange=exchange, key=own_key, properties={'message_id': ids[key][-1]}, **headers)
+    bus.publish(b'{}', exchange='shop', key='failed', properties={'message_id': 'certain'}, **deaths((QUEUE, '', QUEUE)))
+    bus.publish(b'{}', exchange='', key=DEAD, properties={'message_id': 'unrecorded'}, **{'x-death': [7, {'routing-keys': 7}]})
+    source = '--queue', DEAD, '--url', bus.url()
+
+    assert run(*LIST, *source, '--match', 'exchange exists false')[0] == ['certain', 'unrecorded']
+    assert run(*PURGE, *source, '--match', 'exchange ne shop')[0] == ['certain', 'unrecorded']
+    assert run(*PURGE, *source, '--match', 'routing_key ne order.paid')[0] == ids['order.viewed']
+    assert run(*LIST, *source)[0] == ids['order.paid']
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('names', [['orders'], ['orders', 'audit']], ids=['one route', 'shared source'])
+def test_a_replayed_event_without_an_origin_is_dead_lettered_if_no_route_matches(bus, api, start_bridge, names):
+    bus.bind_queue(DEAD, 'errors', ['#'], durable=True)
+    bus.bind_queue(QUEUE, 'shop', ['#'], durable=True)
+    bus.publish(b'{}', exchange='', key=QUEUE, properties={'message_id': 'new'})
+    bus.publish(b'{}', exchange='shop', key='cart.closed', properties={'message_id': 'forwarded'}, **{'x-celadon-replays': 1})
+    bus.publish(b'{}', exchange='errors', key='order.paid', properties={'message_id': 'replayed'})
+    run('replay', '--queue', DEAD, '--url', bus.url())
+
+    bridge = start_bridge(bridge_config(bus.url(), *(queue_route(api.url, name, match=['routing_key glob order.*']) for name in names))).ready()
+    bridge.wait_log('BRIDGE-DEAD-LETTER')
+    assert bridge.drain() == 0
+    letter, = bus.empty('celadon.dead.orders')
+    assert (letter.properties['message_id'], letter.headers['x-celadon-reason']) == ('replayed', 'unmatched')
+
+
 # --- Many routes ---
 
 
