@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The conventions of other clients: how AMQP 1.0 clients correlate and encode calls, and how kombu labels compressed bodies."""
 
+import gzip
+import json
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
@@ -83,3 +85,59 @@ def test_an_http_client_can_read_a_reply_that_kombu_has_compressed(bus, ask):
         publish_with_kombu(bus, call['reply_to'], b'<price/>', 'application/xml', correlation_id=call['correlation_id'])
         _, body, headers = response.result()
     assert (headers['Content-Encoding'], zlib.decompress(body)) == ('deflate', b'<price/>')
+
+
+def start_gzip_route(bus, api, start_bridge, **settings):
+    declare(bus, 'orders')
+    to = {'url': api.url, 'compression': 'gzip'}
+    start_bridge(bridge_config(bus.url(), route(api.url, match=None, to=to, **{'from': {'queue': 'orders'}}, **settings)))
+
+
+def read_gzip(request):
+    assert request.headers['content-encoding'] == 'gzip'
+    return gzip.decompress(request.body), request.headers['content-type']
+
+
+def test_gzip_keeps_the_bytes_of_a_compressed_body(bus, api, start_bridge):
+    cases = [  # the body, its content type and content encoding, and the addition to Content-Type
+        (b'K\xf6ln', 'text/plain', 'iso-8859-1', '; charset=iso-8859-1'),
+        (b'K\xf6ln', 'text/plain', 'latin-1', '; charset=latin-1'),
+        (b'K\xf6ln', 'text/plain; charset=iso-8859-1', 'binary', ''),
+        ('<town>Köln</town>'.encode('utf-16'), 'application/xml', 'binary', ''),
+        ('town;Köln'.encode('utf-8-sig'), 'text/csv', 'utf-8', ''),
+        (b'\n\0\x10\x01', 'application/x-protobuf', 'binary', ''),  # looks like UTF-16
+        (b'\n\0\x10\x81\x01', 'application/x-protobuf', 'binary', ''),  # looks like invalid UTF-16
+    ]
+    start_gzip_route(bus, api, start_bridge)
+    for number, (body, content_type, encoding, charset) in enumerate(cases):
+        publish_with_kombu(bus, 'orders', body, content_type, content_encoding=encoding)
+        assert read_gzip(api.requests.get(number)) == (body, content_type + charset)
+    body = b'\xff\xfe\x01\x02'
+    bus.publish(zlib.compress(body), exchange='', key='orders', properties={'content_type': 'audio/mpeg', 'content_encoding': 'deflate'})
+    assert read_gzip(api.requests.get(len(cases))) == (body, 'audio/mpeg')
+
+
+def test_gzip_converts_json_and_labelled_text_and_sends_no_token(bus, api, start_bridge):
+    start_gzip_route(bus, api, start_bridge)
+    event = '{"town": "Köln", "_context_auth_token": "secret"}'
+    publish_with_kombu(bus, 'orders', event.encode('utf-16'), 'application/json')
+    assert json.loads(read_gzip(api.requests.get(0))[0].decode()) == {'town': 'Köln', '_context_auth_token': None}
+    publish_with_kombu(bus, 'orders', event[:-1].encode('utf-16'), 'application/json')
+    assert 'secret' not in read_gzip(api.requests.get(1))[0].decode()
+    for number, (text, charset, encoding) in enumerate([('Köln', 'latin-1', 'deflate, ISO-8859-1'), ('["Köln"]', 'utf-16', 'deflate')], 2):
+        bus.publish(zlib.compress(text.encode(charset)), exchange='', key='orders', properties={'content_encoding': encoding})
+        assert read_gzip(api.requests.get(number))[0] == text.encode()
+
+
+def test_gzip_keeps_the_coding_of_a_truncated_or_large_undecodable_body(bus, api, start_bridge):
+    start_gzip_route(bus, api, start_bridge)
+    for number, body in enumerate([zlib.compress(b'order 17')[:-3], zlib.compress(b'\xff\xfe' + b'x' * (2**20 + 1))]):
+        bus.publish(body, exchange='', key='orders', compression='application/x-gzip')
+        request = api.requests.get(number)
+        assert (request.body, request.headers['content-encoding']) == (body, 'deflate')
+
+
+def test_a_compressed_batch_has_kombus_text_in_utf8(bus, api, start_bridge):
+    start_gzip_route(bus, api, start_bridge, batch={'count': 2, 'format': 'lines'})
+    publish_with_kombu(bus, 'orders', b'K\xf6ln\n', 'text/plain', content_encoding='iso-8859-1')
+    assert read_gzip(api.requests.get(0))[0] == 'Köln\n'.encode()
