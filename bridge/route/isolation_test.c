@@ -195,3 +195,70 @@ TEST(an_event_that_cannot_be_parked_does_not_age_by_the_delay_queue)
 {
         run_with_route(deliver_while_blocked);
 }
+
+/* --- The slots of hanging tenants ------------------------------------------------------------- */
+
+static cel_time at_s(int64_t seconds)
+{
+        return (cel_time){seconds * CEL_NS_PER_S};
+}
+
+/* A retry of a tenant whose requests have timed out from `first_s` to `last_s`. */
+static void enter_hanging(bridge_delivery *d, bridge_route *route, const char *key, int first_s, int last_s)
+{
+        const cel_notification n = {.event_type = key, .raw = &(cel_message){0}};
+
+        *d = (bridge_delivery){.route = route,
+                               .attempts.history.last_failed = at_s(last_s),
+                               .wait = {.hold = BRIDGE_HOLD_UP_TO_MAX, .held_until = at_s(1060)}};
+        CHECK_INT(bridge_tenant_enter(d, &(bridge_event){.notification = &n}), 0);
+        d->tenant->breaker.failing_since = at_s(first_s);
+        d->tenant->breaker.last_failure = BRIDGE_FAILURE_TIMEOUT;
+        d->tenant->last_trouble = at_s(last_s);
+}
+
+static bool may_wait_for_slot(const bridge_delivery *d, cel_time now)
+{
+        return !bridge_tenant_must_move(d, (bridge_wait_reason){BRIDGE_DELAY_KEY_BLOCKED, CEL_TIME_NEVER},
+                                        false, now);
+}
+
+static int compete_for_a_slot(cel_ctx *ctx, void *route)
+{
+        enum { SLOTS = 4, SERVED = SLOTS, OLD, RECENT, EVENTS };
+        static bridge_delivery events[EVENTS];
+        const cel_time now = at_s(1000);
+
+        (void)ctx;
+        for (int i = 0; i < SLOTS; i++) {
+                enter_hanging(&events[i], route, "in flight", 1, 990);
+                bridge_tenant_send(&events[i], now);
+        }
+        enter_hanging(&events[SERVED], route, "served", 1, 600);
+        enter_hanging(&events[OLD], route, "old", 1, 400);
+        enter_hanging(&events[RECENT], route, "recent", 900, 900);
+        CHECK(!may_wait_for_slot(&events[SERVED], now));
+        CHECK(may_wait_for_slot(&events[OLD], now));
+        bridge_tenant_count_blocked(&events[OLD], 1, now);
+
+        CHECK(may_wait_for_slot(&events[RECENT], now));
+        bridge_tenant_count_blocked(&events[RECENT], 1, now);
+        bridge_tenant_count_blocked(&events[OLD], -1, now);
+        CHECK(!may_wait_for_slot(&events[OLD], now));
+        CHECK(bridge_tenant_due(&events[RECENT], now).ns > now.ns);
+
+        for (int i = 0; i < SLOTS; i++)
+                bridge_tenant_complete(&events[i]);
+        CHECK(bridge_tenant_due(&events[RECENT], now).ns <= now.ns);
+        CHECK(bridge_tenant_due(&events[OLD], now).ns > now.ns);
+        bridge_tenant_count_blocked(&events[RECENT], -1, now);
+        CHECK(bridge_tenant_due(&events[OLD], now).ns <= now.ns);
+        for (int i = 0; i < EVENTS; i++)
+                bridge_tenant_leave(&events[i], now);
+        return 0;
+}
+
+TEST(the_next_slot_goes_to_the_passed_over_tenant_with_the_shortest_failure)
+{
+        run_with_route(compete_for_a_slot);
+}

@@ -178,8 +178,8 @@ static const attempt *find_last_attempt(unsigned key, unsigned route)
         return last;
 }
 
-/* With `isolation_key`, retries do not take turns. A hanging tenant can hold the slots of all tenants whose last request timed out, and a poison
- * message can get all probes of a quiet tenant. If the event waits for such a rival, repair the API for that rival, and return true. */
+/* With `isolation_key`, a poison message can get all probes of a quiet tenant.
+ * If the event waits for such a rival, repair the API for that rival, and return true. */
 static bool remove_rival(unsigned n)
 {
         for (unsigned route = 0; route < sim.plan.routes_n && sim.plan.has_tenants; route++) {
@@ -189,10 +189,6 @@ static bool remove_rival(unsigned n)
                         continue;
                 event *rival = &sim.events[last->event];
 
-                if (excused(EXCUSE_HANGING_TENANT, last->status == 0 && sim.tenants[0] == API_HANGING)) {
-                        sim.tenants[0] = API_WELL;
-                        return true;
-                }
                 if (excused(EXCUSE_QUIET_TENANT,
                             !sim.events[n].is_poison && rival->is_poison && !rival->is_mended)) {
                         rival->is_mended = true;
