@@ -35,6 +35,10 @@ void bridge_note_key(bridge_delivery *d, const bridge_event *event);
 /* Handle it for one route, which it may not match. Returns as bridge_deliver(). */
 int bridge_deliver_event(cel_ctx *ctx, bridge_delivery *d, const bridge_event *event);
 
+/* Requeue an event whose copy has failed with `error`. On the event's last delivery, dead-letter the event instead, unless the copy
+ * was cancelled or has timed out. Returns as bridge_deliver(). */
+int bridge_end_without_copy(cel_ctx *ctx, bridge_delivery *d, int error);
+
 /* Dead-letter an event whose fields cannot be read. Returns as bridge_deliver(), or `error` if the event is not the cause of that error. */
 int bridge_dead_letter_unreadable(cel_ctx *ctx, bridge_delivery *d, const bridge_event *event, int error);
 

@@ -100,6 +100,45 @@ def test_prefetched_events_on_their_last_delivery_are_republished_without_a_free
     assert ids(bus.take('q', 4)) == all_ids(4)
 
 
+@pytest.mark.long
+def test_an_aborted_event_is_dead_lettered_if_its_full_queue_refuses_the_copy_on_its_last_delivery(bus, api, start_bridge):
+    bus.bind_queue('q', 'shop', [], durable=True,
+                   arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 20, 'x-max-length': 1, 'x-overflow': 'reject-publish'})
+    publish(bus, 1)
+    spend_deliveries(bus, 1, 19)
+    with bus.channel() as other_consumer:
+        poll(lambda: other_consumer.basic_get('q'), 'the event')
+        with pytest.raises(amqp.exceptions.MessageNacked):
+            publish(bus, 100, first=1)
+        waiting = bus.queue('q').ready
+    poll(lambda: bus.queue('q').ready == waiting + 1, 'the requeued event')
+    api.hold()
+    bridge = start_bridge(config(bus, api, concurrency=1), services=False).ready()
+    assert api.requests.get(0).key == 'e0'
+    assert bridge.drain() == 0
+    letter, = bus.take(DEAD, 1)
+    assert (letter.properties['message_id'], letter.headers['x-celadon-reason']) == ('e0', 'max_attempts')
+
+
+@pytest.mark.long
+def test_a_shutdown_dead_letters_only_the_events_whose_backlog_copy_is_refused_on_their_last_delivery(bus, api, start_bridge):
+    declare(bus, 20)
+    publish(bus, 2)
+    spend_deliveries(bus, 2, 20)
+    publish(bus, 1, first=2)
+    bus.set_policy('full', r'^celadon\.park\.for\.', {'max-length': 0, 'overflow': 'reject-publish'})
+    bus.bind_queue('celadon.park.for.instances', 'shop', [], durable=True)
+    source = {'from': {'queue': 'q'}}
+    routes = route(api.url, match=None, paused=True, **source), route(api.url, 'other', match=['json:/account eq 9'], **source)
+    bridge = start_bridge(bridge_config(bus.url(), *routes, admin={'listen': '127.0.0.1:0'}, drain='1m'), services=False).ready()
+    bridge.wait_log('BRIDGE-PARK-FAILED')
+    poll(lambda: Admin(bridge).route()['received'] == 3, 'the start of all events')
+    assert bridge.drain() == 0
+    letters = bus.take(DEAD, 2)
+    assert ids(letters) == all_ids(2) and {letter.headers['x-celadon-reason'] for letter in letters} == {'max_attempts'}
+    assert ids(bus.take('q', 1)) == ['e2']
+
+
 def test_an_ordered_event_keeps_its_backoff_through_a_redelivery_until_a_probe(bus, api, start_bridge):
     """Account 1 is healthy, and its event follows the redelivery."""
     declare(bus, 1000)

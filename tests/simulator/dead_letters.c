@@ -125,7 +125,9 @@ static bool has_grown_old(unsigned n, unsigned route)
             count_refused_connections(n) > 0) {
                 if (has_failed_for(n, route, world_now_ms(), limit_s))
                         return true;
-                if (!sim.had_clock_jump) /* a jump can cut a backoff short, which still counts in full */
+                /* A backoff that is cut short still counts in full. The cause is a jump of the clock, or the end of a route
+                 * with a shared source. */
+                if (!sim.had_clock_jump && sim.plan.routes_n == 1)
                         return false;
         }
         for (const attempt *a = NULL; (a = attempts_next(a, route));) {
@@ -162,6 +164,13 @@ static bool has_failing_key(const instance *bridge, unsigned n)
 
 /* --- Reasons ---------------------------------------------------------------------------------- */
 
+/* An unordered event is dead-lettered on its last delivery only if its copy has failed. */
+static bool may_have_no_last_copy(const event *e)
+{
+        return !sim.plan.is_ordered && e->delivery_count_max >= plan_assumed_limit() &&
+               (e->nacked_ms > 0 || sim.had_harmful_fault || sim.was_short_of_memory);
+}
+
 static bool is_allowed(const instance *from, unsigned n, unsigned route, const char *reason)
 {
         const event *e = &sim.events[n];
@@ -177,7 +186,7 @@ static bool is_allowed(const instance *from, unsigned n, unsigned route, const c
         if (sim.plan.on_block != ON_BLOCK_DEAD_LETTER)
                 return false;
         if (strcmp(reason, "max_attempts") == 0)
-                return has_used_its_attempts(n, route);
+                return has_used_its_attempts(n, route) || may_have_no_last_copy(e);
         if (strcmp(reason, "max_age") == 0)
                 return has_grown_old(n, route);
         return strcmp(reason, "order_blocked") == 0 && sim.plan.is_ordered &&

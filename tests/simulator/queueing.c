@@ -112,6 +112,8 @@ static void check_published(const cable *c, unsigned n, const cel_message *messa
                 dead_letters_check(c->owner, n, message);
         else if (!c->owner->command)
                 retries_check_parked(n, message);
+        if (!c->owner->command && is_dead_letter)
+                e->dead_letter_ms = world_now_ms();
         e->was_parked |= is_moved && !is_dead_letter;
 }
 

@@ -73,7 +73,8 @@ bool requeues_may_drop(unsigned n)
         int64_t began_ms = bridge->is_stopping ? bridge->stopped_ms : bridge->reloaded_ms;
 
         return excused(EXCUSE_NO_COPY, sim.had_harmful_fault || sim.was_short_of_memory || sim.had_freeze) ||
-               excused(EXCUSE_COPY_REFUSED, bridge->is_stopping && e->nacked_ms > began_ms) ||
+               excused(EXCUSE_COPY_REFUSED, bridge->is_stopping && e->dead_letter_ms >= began_ms &&
+                                                    e->nacked_ms >= e->dead_letter_ms) ||
                excused(EXCUSE_DRAINED, !is_steady(bridge) && world_now_ms() >= began_ms + DRAIN_MS) ||
                excused(EXCUSE_LATE, !is_steady(bridge) && e->last_given_ms + ARRIVAL_MS_MAX >= began_ms) ||
                excused(EXCUSE_NO_BODY, sim.plan.large_percent > 0 && e->requeues_n < REPEATED);

@@ -202,6 +202,7 @@ typedef struct event {
         int64_t first_given_ms;        /* when the broker first delivered it */
         int64_t last_given_ms;
         int64_t nacked_ms;                   /* when the broker last refused a copy */
+        int64_t dead_letter_ms;              /* when a bridge last published a dead letter */
         unsigned refused_connections_before; /* sim.refused_connections at that time */
         int64_t delivery_count_max;          /* the highest x-delivery-count */
         unsigned untried_n;                  /* of these, deliveries of a message that records no attempt */
