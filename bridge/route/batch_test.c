@@ -519,7 +519,7 @@ TEST(an_event_that_is_refused_again_and_again_goes_alone)
         world_fini(&w);
 }
 
-TEST(the_last_retry_goes_alone)
+TEST(the_last_retry_after_a_4xx_goes_alone)
 {
         static const struct {
                 const char *settings;
@@ -532,10 +532,37 @@ TEST(the_last_retry_goes_alone)
         };
 
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-                world w = {.attempts_n = 1, .counted = cases[i].counted};
+                world w = {.attempts_n = 1,
+                           .counted = cases[i].counted,
+                           .history = {.status = 404, .error = "HTTP 404"}};
                 cel_auto(bridge_config) *config = send_two(&w, cases[i].settings);
 
                 CHECK_INT(stub_api_requests_n(&w.api), cases[i].requests);
+                world_fini(&w);
+        }
+}
+
+TEST(the_only_retry_after_a_5xx_stays_in_a_batch)
+{
+        static const struct {
+                bridge_history history;
+                unsigned counted, requests;
+        } cases[] = {
+                {{.status = 500, .error = "HTTP 500"}, 1, 1},
+                {{.status = 500, .error = "HTTP 500"}, 2, 2}, /* the third request */
+                {{.error = "timeout", .maybe_delivered = true}, 1, 2},
+                {{.maybe_delivered = false}, 1, 1}, /* parked after a 500 */
+                {{.maybe_delivered = true}, 1, 2},  /* parked after a timeout */
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                world w = {.attempts_n = cases[i].counted,
+                           .counted = cases[i].counted,
+                           .history = cases[i].history};
+                cel_auto(bridge_config) *config = send_two(&w, "batch: {}, max_attempts: 2");
+
+                CHECK_INT(stub_api_requests_n(&w.api), cases[i].requests);
+                CHECK_INT(w.events[1].outcome.had_other_events, cases[i].requests == 1);
                 world_fini(&w);
         }
 }

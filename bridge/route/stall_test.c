@@ -131,3 +131,27 @@ TEST(the_keys_with_the_most_waiting_events_come_first)
                 CHECK_INT(stall.keys[i].waiting, 12 - i);
         free(w);
 }
+
+TEST(a_stall_is_near_if_failing_keys_hold_half_of_the_window_outside_an_outage)
+{
+        enum { NO_KEY = -1, FAILING_KEY = 0, OTHER_KEY = WINDOW };
+        static const struct {
+                unsigned keys_n, events_per_key;
+                int last_accepted_key;
+                bool is_near;
+        } cases[] = {{1, 49, OTHER_KEY, false}, {1, 50, OTHER_KEY, true},    {1, 50, FAILING_KEY, true},
+                     {2, 25, OTHER_KEY, true},  {2, 25, FAILING_KEY, false}, {2, 25, NO_KEY, false}};
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                world *w = world_new();
+
+                for (unsigned key = 0; key < cases[i].keys_n; key++)
+                        receive_key(w, cases[i].events_per_key, JUST_FAILED);
+                receive_key(w, 10, HEALTHY);
+                w->lanes.last_accepted_key = (uint64_t)cases[i].last_accepted_key;
+                if (cases[i].last_accepted_key != NO_KEY)
+                        w->route.breaker.last_success = now;
+                CHECK_INT(bridge_stall_is_near(&w->route, now), cases[i].is_near);
+                free(w);
+        }
+}

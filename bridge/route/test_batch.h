@@ -47,6 +47,7 @@ typedef struct world {
         event events[EVENTS_MAX];
         unsigned events_n;
         unsigned attempts_n, counted, blamed; /* attempts of the next event */
+        bridge_history history;               /* the rest of the next event's history */
         char url[64];
         const char *key_prefix;   /* NULL: "id-" */
         int64_t timeout_ms;       /* 0: 1000 */
@@ -137,11 +138,10 @@ static inline event *join(world *w, const char *body)
 {
         event *e = &w->events[w->events_n];
 
-        *e = (event){.world = w,
-                     .d.batch_count_max = w->batch_count_max,
-                     .d.attempts = {.history.n = w->attempts_n,
-                                    .history.counted = w->counted,
-                                    .history.blamed = w->blamed}};
+        *e = (event){.world = w, .d.batch_count_max = w->batch_count_max, .d.attempts.history = w->history};
+        e->d.attempts.history.n = w->attempts_n;
+        e->d.attempts.history.counted = w->counted;
+        e->d.attempts.history.blamed = w->blamed;
         snprintf(e->key, sizeof(e->key), "%s%u", w->key_prefix ? w->key_prefix : "id-", ++w->events_n);
         snprintf(e->body, sizeof(e->body), "%s", body);
         memcpy(e->d.attempts.key, e->key, sizeof(e->key));
