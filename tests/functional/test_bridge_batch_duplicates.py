@@ -2,9 +2,12 @@
 """With `status: {409: ok}`, one duplicate must not acknowledge the new events of its batch."""
 
 import json
+import re
 import time
+from pathlib import Path
 
 import pytest
+import yaml
 
 from parts import Admin, bridge_config, poll, value
 from parts.bulk_api import BulkApi
@@ -98,3 +101,21 @@ def test_an_interrupted_wait_for_a_429_loses_and_reorders_no_event(bus, api, sta
     assert bridge.drain() == 0 and not any(queue.ready for queue in bus.queues().values())
     for key in range(keys):
         assert [number for number in stored if number % keys == key] == [number for number in range(key, 24, keys) if number != duplicate]
+
+
+def test_the_guides_condition_for_duplicates_acknowledges_a_batch_that_the_api_has_stored(bus, api, start_bridge):
+    def respond(request):
+        orders = {event['order'] for event in json.loads(request.body)}
+        errors = [{'ref': order, 'code': 'duplicate'} for order in orders & stored]
+        stored.update(orders)
+        return 409 if errors else 200, {'Content-Type': 'application/json', 'body': json.dumps({'errors': errors})}
+
+    guide = (Path(__file__).parents[2] / 'docs/guides/batches.md').read_text()
+    settings = yaml.safe_load(re.search(r'### Duplicates with .*?```yaml\n(.*?)```', guide, re.DOTALL)[1])
+    route = {'name': 'orders', 'from': {'queue': 'orders'}, 'to': {'url': api.url}, 'backoff': {'base': '10ms'}, **settings}
+    stored, api.respond = {7}, respond
+    bus.bind_queue('orders', durable=True)
+    bus.publish(*(json.dumps({'order': number}) for number in ORDERS))
+    admin = Admin(start_bridge(bridge_config(bus.url(), route, admin={'listen': '127.0.0.1:0'})).ready())
+    poll(lambda: value(admin.metrics(), 'settled_total', route='orders', outcome='ok') == len(ORDERS), 'the acknowledgement of all events')
+    assert stored == set(ORDERS)
