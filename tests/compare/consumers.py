@@ -21,6 +21,7 @@ class Api(FaultServer):
         self.throttled = set()  # ids of the events whose requests get HTTP 429, unless a request also has a duplicate
         self.retry_after = lambda: 1  # decides the seconds for each HTTP 429
         self.script = None  # replaces all these rules: returns the status and any Retry-After for the ids of a request
+        self.hangs = lambda ids: False  # decides for the ids of a request whether the request gets no response
         self._accounts = accounts
         self._allowed = {}  # by account: the number of further responses
         self._changed = threading.Condition()
@@ -54,6 +55,8 @@ class Api(FaultServer):
             request = visit.read()
             ids = [event['message_id'] for event in json.loads(request.body)] if request.key.startswith('batch-') else [request.key]
             request.body = b''  # the server keeps all requests
+            if self.hangs(ids):
+                continue
             account = self._accounts[request.path.split('/')[1]]
             with self._changed:
                 self._changed.wait_for(lambda: self._allowed.get(account))

@@ -212,6 +212,48 @@ def ordered_rollout(trial):
     trial.finish(trial.start_bridge, config)
 
 
+def count_requests(trial, ids):
+    return sum(request.key in ids for request in trial.api.requests.items())
+
+
+@scenario
+def no_breaker_outage(trial):
+    """with `breaker: off`, an outage with Retry-After outlasts order_block_max for five keys, and ends when a later event is retried"""
+    has_ended = threading.Event()
+
+    def respond(ids):
+        if ids[0] in first_events:
+            return 503, 1
+        if count_requests(trial, ids) > 1:
+            has_ended.set()
+        return (200, None) if has_ended.is_set() else (503, 1)
+
+    payments = trial.account('payments', order_keys=5)
+    first_events = trial.publish(payments, texts(1) * 300)[:5]
+    trial.api.script = respond
+    config = trial.config(trial.route(payments, breaker='off', order_block_max='2500ms'))
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def no_breaker_locked_keys(trial):
+    """the opposite: two locked keys fill the prefetch; the other keys count as stalled if most locked events wait for Retry-After"""
+    payments = trial.account('payments')
+    config = trial.config(trial.route(payments, order='key', order_key='{json:/payload/text}', breaker='off', order_block_max='1500ms',
+                                      concurrency=4, lane_depth=4))
+    trial.publish(payments, ['first'])
+    deliver_backlog(trial, config)
+    trial.api.release(count=0)
+    locked = trial.publish(payments, ['locked', 'also locked'] * 20)
+    trial.publish(payments, [f'key {number}' for number in range(50)])
+    trial.api.throttled.update(locked)
+    trial.api.release()
+    trial.expect_progress()
+    trial.figures['stalls'] += count_requests(trial, locked) > 1.5 * len(locked)
+    trial.finish(trial.start_bridge, config)
+
+
 def config_with_splits(trial, orders, accepted=409, **settings):
     route = trial.route(orders, batch={'count': 16}, status={accepted: 'ok'}, **settings)
     route['to']['timeout'] = '5m'  # counts twice toward RabbitMQ's consumer timeout
@@ -265,6 +307,93 @@ def batch_with_one_retry(trial):
     trial.api.script = lambda ids: (500 if poison in ids else 200, None)
     config = config_with_splits(trial, orders, max_attempts=2)
     deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def batch_retry_overload(trial, **settings):
+    """the opposite: one batch of 50 gets a random 500, and the API also returns 500 beyond eight single events per second"""
+    numbers, is_overloaded = itertools.count(), limit_per_second(8)
+    orders = trial.account('orders')
+    trial.publish(orders, texts(1) * 200)
+    trial.api.script = lambda ids: (500 if next(numbers) == 0 or (len(ids) == 1 and is_overloaded()) else 200, None)
+    route = trial.route(orders, batch={'count': 50, 'linger': '1s'}, max_attempts=2, **settings)
+    route['to']['timeout'] = '5m'
+    config = trial.config(route)
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@scenario
+def batch_retry_parked(trial):
+    """the same API, and the failed events pass a delay queue"""
+    batch_retry_overload(trial, hold_max='1s', backoff={'base': '3s', 'cap': '3s'})
+
+
+@scenario
+def batch_retry_ordered(trial):
+    """an ordered batch has a poison message and one retry, and a second backoff would exceed order_block_max"""
+    payments = trial.account('payments', order_keys=16)
+    poison = trial.publish(payments, texts(1) * 16)[3]
+    trial.api.script = lambda ids: (500 if poison in ids else 200, None)
+    config = config_with_splits(trial, payments, backoff={'schedule': ['1s']}, order_block_max='1500ms')
+    deliver_backlog(trial, config)
+    trial.finish(trial.start_bridge, config)
+
+
+@contextlib.contextmanager
+def hanging_tenants(trial):
+    """Yields the account, and the ids of the events of two tenants. These events get no response until the end of the block."""
+    shops = trial.account('shops')
+    route = trial.route(shops, isolation_key='{json:/payload/text}', concurrency=4)
+    route['to']['timeout'] = '1s'
+    config = trial.config(route)
+    hanging = trial.publish(shops, ['first', 'second'] * 30)  # a third tenant would open the route's circuit breaker
+    trial.api.hangs = lambda ids: ids[0] in hanging
+    trial.api.release()
+    trial.start_bridge(config)
+    trial.api.requests.wait_for(12)
+    yield shops, hanging
+    trial.api.hangs = lambda ids: False
+    trial.expect_progress()
+    trial.finish(trial.start_bridge, config)
+
+
+@slow_scenario
+def tenant_timeout(trial):
+    """two tenants hang, and a healthy tenant has one timeout; its retry counts as stalled after 20 requests of the hanging tenants"""
+    with hanging_tenants(trial) as (shops, hanging):
+        trial.api.hangs = lambda ids: ids[0] in hanging or count_requests(trial, ids) == 1
+        requests_max = count_requests(trial, hanging) + 20
+        trial.publish(shops, ['healthy'])
+        while not shops.finished() and count_requests(trial, hanging) < requests_max:
+            trial.api.requests.wait_for(len(trial.api.requests) + 1)
+        trial.figures['stalls'] += not shops.finished()
+
+
+@slow_scenario
+def tenant_without_timeout(trial):
+    """the opposite: two tenants hang, and must leave slots for 100 events of a healthy tenant"""
+    with hanging_tenants(trial) as (shops, _):
+        trial.publish(shops, ['healthy'] * 100)  # more events would be a flood, whose copies depend on the machine's speed
+        trial.expect_progress(count=100)
+
+
+@slow_scenario
+def transient_events(trial):
+    """six routes get transient events, while their user has reached max-channels; a lost connection counts as a stall"""
+    accounts, user = [trial.account(f'orders{number}') for number in range(6)], trial.bus.add_user(['.*'] * 3)
+    config = trial.config(*map(trial.route, accounts))
+    bridge = trial.start_bridge(config.replace(trial.bus.url(), trial.bus.url(user)))
+    time.sleep(5)  # the checks after the start need channels too
+    in_use = f'length([C || C <- rabbit_channel:info_all([user]), C == [{{user, <<"{user}">>}}]])'
+    trial.bus.broker.change(f'rabbit_auth_backend_internal:set_user_limits(<<"{user}">>, #{{<<"max-channels">> => {in_use}}}, <<"test">>)')
+    for account in accounts:
+        trial.publish(account, texts(1) * 20)
+    trial.wait_until_idle(bridge)
+    trial.api.release()
+    trial.expect_progress()
+    trial.figures['stalls'] += bool(bridge.lines('TRANSPORT-DOWN'))
     trial.finish(trial.start_bridge, config)
 
 
