@@ -238,6 +238,9 @@ static int compete_for_a_slot(cel_ctx *ctx, void *route)
         enter_hanging(&events[OLD], route, "old", 1, 400);
         enter_hanging(&events[RECENT], route, "recent", 900, 900);
         CHECK(!may_wait_for_slot(&events[SERVED], now));
+        events[OLD].tenant->breaker.paused_until = at_s(1001);
+        CHECK(!may_wait_for_slot(&events[OLD], now));
+        events[OLD].tenant->breaker.paused_until = at_s(0);
         CHECK(may_wait_for_slot(&events[OLD], now));
         bridge_tenant_count_blocked(&events[OLD], 1, now);
 
