@@ -111,6 +111,28 @@ logged.wait()''') == '1\n'
     poll(lambda: b'2' in [message.body for message in bus.take('orders')], 'the requeued event')
 
 
+def test_events_that_wait_for_a_blocked_event_loop_leave_room_for_a_signal(bus):
+    assert run(bus, '''
+import signal, socket
+def publish():
+    for number in range(60):
+        celadon._core.say('- INFO TEST pauses the inbox')
+        celadon.publish(URL, 'orders', number)
+        time.sleep(0.005)
+async def main():
+    loop, signalled = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_signal_handler(signal.SIGTERM, signalled.set)
+    loop._csock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)  # about 20 wakeups fill the socket, instead of a minute's wakeups
+    async with celadon.aio.connect(URL) as bus, bus.worker(lambda event: None, queue='orders', concurrency=60) as worker:
+        publisher = threading.Thread(target=publish)
+        publisher.start()
+        publisher.join()
+        signal.raise_signal(signal.SIGTERM)
+        await until(lambda: worker.stats().handled == 60)
+        print(signalled.is_set())
+asyncio.run(main())''') == 'True\n'
+
+
 # --- First attempts ----------------------------------------------------------------------------
 
 @pytest.mark.parametrize('iterations', [0, 1, 5])
