@@ -154,6 +154,47 @@ async def test_a_missing_exchange_fails_the_start_on_rabbitmq_and_is_not_declare
     assert not bus.exchanges()
 
 
+DECLARING = {'exchange': 'shop', 'keys': ['order.paid'], 'declare_exchange': True}
+
+
+@in_a_loop
+async def test_workers_that_start_together_declare_their_common_exchange(url):  # noqa: F811
+    async with aio.connect(url) as link:
+        workers = [link.worker(lambda event: None, queue=f'{QUEUE}-{number}', retry_queue=False, **DECLARING) for number in range(3)]
+        await asyncio.gather(*(worker.__aenter__() for worker in workers))
+        await link.publish('order.paid', 1, exchange='shop')
+        await until(lambda: all(worker.stats().handled for worker in workers))
+
+
+@pytest.mark.brokers
+@in_a_loop
+async def test_declare_exchange_needs_the_configure_permission_only_for_a_missing_exchange(bus):
+    async with aio.connect(bus.url(bus.add_user([f'^{QUEUE}', '.*', '.*']))) as link:
+        with pytest.raises(aio.MessagingException, match='configure'):
+            await link.worker(print, queue=QUEUE, **DECLARING).__aenter__()
+        with bus.channel() as channel:
+            channel.exchange_declare('shop', 'fanout', durable=False, auto_delete=False)
+        async with link.worker(lambda event: None, queue=QUEUE, **DECLARING) as worker:
+            await link.publish('any key', 1, exchange='shop')
+            await until(lambda: worker.stats().handled)
+
+
+@in_a_loop
+async def test_a_start_that_fails_at_its_queue_declares_no_exchange(bus):
+    async with aio.connect(bus.url()) as link:
+        with pytest.raises(aio.MessagingException, match=QUEUE):
+            await link.worker(print, queue=QUEUE, declare=False, **DECLARING).__aenter__()
+    assert not bus.exchanges()
+
+
+def test_declare_exchange_is_a_boolean_that_needs_keys(link):
+    with pytest.raises(TypeError, match='^declare_exchange='):
+        link.worker(print, queue=QUEUE, keys=['#'], declare_exchange='shop')
+    for options in {'queue': QUEUE}, {'queue': QUEUE, 'exchange': 'shop'}, {'pool': QUEUE, 'exchange': 'shop'}:
+        with pytest.raises(ValueError, match='^declare_exchange='):
+            link.worker(print, declare_exchange=True, **options)
+
+
 def test_a_wrong_exchange_or_key_is_named(link):
     for name, values in {'exchange': [None, '', 7, 'a\0'], 'keys': ['order.*', [], [7], ['a\0b'], ['ä' * 128], ['a'] * 1025]}.items():
         for value in values:

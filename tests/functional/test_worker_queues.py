@@ -7,6 +7,7 @@ import pytest
 
 from parts import FileBus, poll, releases, run_program
 from parts.example import wait_for_consumers
+from parts.proxy import AmqpProxy
 from parts.worker_site import DEAD, QUEUE, RETRY, WorkerSite, publish_with_pika
 from test_recipe_payments import short_consumer_timeout
 
@@ -173,6 +174,22 @@ def test_after_a_restart_without_the_exchange_the_worker_consumes_and_binds_when
     site.wait_for_log('TRANSPORT-RESTORED queue')
     check_bindings(site, 'restored')
     assert not has_logged(site, 'WORKER-STALLED')
+
+
+@pytest.mark.long
+def test_a_worker_restores_its_queues_and_its_exchange_on_a_broker_that_returns_empty(bus):
+    with WorkerSite(bus, 'Python', []) as site:
+        with AmqpProxy(bus.broker.port) as proxy:
+            site.start(url=bus.url(port=proxy.port), quorum=True, declare_exchange=True, **BINDINGS)
+            check_bindings(site, 'first')
+        for queue in QUEUE, RETRY, DEAD:
+            bus.delete_queue(queue)
+        bus.delete_exchange('shop')
+        with AmqpProxy(bus.broker.port, port=proxy.port):
+            site.wait_for_log('WORKER-QUEUE-RESTORED', seconds=10)
+            poll(lambda: bus.queue(DEAD), 'the last declaration')
+            check_bindings(site, 'restored')
+            site.stop()
 
 
 # --- An old delay queue with the name of the retry queue ---

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The library and unavailable queues, with the simulated broker and in simulated time. The queues "lost*" become unavailable. */
+ * The library and unavailable or missing queues, with the simulated broker and in simulated time. The queues "lost*" become unavailable. */
 #include "broker.h"
 #include "log_count.h"
 #include "test.h"
@@ -683,4 +683,222 @@ WORLD_TEST(a_missing_source_counts_as_durable_only_if_the_bridge_declares_it)
         CHECK_INT(cel_transport_declare_queue(ctx, site.bus, &(cel_queue){.name = "orders"}), 0);
         CHECK_INT(bridge_needs_outlasts(ctx, site.bus, &from, &outlasts), 0);
         CHECK_INT(outlasts, BRIDGE_OUTLASTS_NONE);
+}
+
+/* --- A worker whose broker returns without its data ------------------------------------------- */
+
+static const cel_worker_binding declaring = {
+        .attempt_ms = SECONDS(20), .on_stall = note_stall, .quorum = true, .declared_exchange = "shop"};
+static bool is_orders_stalled;
+
+static cel_notification_listener *open_orders(cel_ctx *ctx, const cel_worker_binding *binding,
+                                              unsigned keys_n)
+{
+        const cel_notification_target keys[] = {{.exchange = "shop", .topic = "order.*"},
+                                                {.exchange = "shop", .topic = "refund.*"}};
+        const cel_notification_listener_options options = {
+                .queues = &(cel_queue){.name = "orders", .durable = true},
+                .queues_n = 1,
+                .targets = keys,
+                .targets_n = keys_n,
+                .concurrency = 1,
+                .on_notification = handle_event,
+                .arg = &is_orders_stalled};
+        cel_notification_listener *worker;
+
+        CHECK_INT(cel_worker_listener_open(ctx, site.bus, &options, binding, &worker), 0);
+        return worker;
+}
+
+/* As an administrator. With `passive`, returns whether the queue exists. */
+static bool declare_in_broker(const char *queue, bool passive)
+{
+        broker_begin(&site.broker);
+        bool exists = vhost_declare_queue(&site.broker.vhost,
+                                          &(cel_queue){.name = queue, .durable = true, .passive = passive},
+                                          &(cel_queue_state){0});
+        broker_commit(&site.broker);
+        return exists;
+}
+
+static bool has_queue(const char *queue)
+{
+        return declare_in_broker(queue, true);
+}
+
+static void declare_shop(void)
+{
+        broker_begin(&site.broker);
+        CHECK(vhost_declare_exchange(&site.broker.vhost, "shop", "topic", true, false));
+        broker_commit(&site.broker);
+}
+
+static void delete_shop(void)
+{
+        broker_begin(&site.broker);
+        vhost_delete_exchange(&site.broker.vhost, "shop");
+        broker_commit(&site.broker);
+}
+
+static void delete_all_of_orders(void)
+{
+        broker_delete_queue(&site.broker, "orders");
+        broker_delete_queue(&site.broker, "orders.dead");
+        delete_shop();
+}
+
+static void return_empty(void)
+{
+        broker_crash(&site.broker);
+        delete_all_of_orders();
+}
+
+static void check_orders_bound(void)
+{
+        vhost *v = &site.broker.vhost;
+
+        broker_begin(&site.broker);
+        CHECK(vhost_is_quorum(v, "orders") && vhost_is_quorum(v, "orders.dead"));
+        CHECK(vhost_routes_to(v, &(cel_message){.exchange = "shop", .routing_key = "order.paid"}, "orders"));
+        CHECK(vhost_routes_to(v, &(cel_message){.exchange = "shop", .routing_key = "refund.sent"}, "orders"));
+        broker_commit(&site.broker);
+}
+
+static void close_after_stall(cel_ctx *ctx, cel_notification_listener *worker)
+{
+        cel_sleep_ms(ctx, SECONDS(120));
+        CHECK(is_orders_stalled && !has_queue("orders"));
+        CHECK_INT(cel_transport_inspect_exchange(ctx, site.bus, "shop"), CEL_ENOTFOUND);
+        CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
+}
+
+WORLD_TEST(a_worker_restores_its_own_queues_and_binds_immediately_after_each_loss)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        log_count_begin("WORKER-QUEUE-RESTORED");
+        for (int i = 0; i < 5; i++) {
+                return_empty();
+                for (int waited_ms = 0; waited_ms < SECONDS(10) && !has_queue("orders"); waited_ms += 100)
+                        cel_sleep_ms(ctx, 100);
+                cel_sleep_ms(ctx, 100);
+                check_orders_bound();
+                CHECK(!is_orders_stalled);
+                cel_sleep_ms(ctx, SECONDS(30 + i));
+                CHECK(cel_notification_listener_consumes(worker));
+        }
+        CHECK_INT(log_count_end(), 5);
+        CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
+}
+
+WORLD_TEST(a_restored_queue_waits_for_the_exchange_of_another_program)
+{
+        declare_shop();
+        cel_notification_listener *worker = open_orders(ctx, &(cel_worker_binding){.quorum = true}, 2);
+
+        return_empty();
+        cel_sleep_ms(ctx, SECONDS(30));
+        CHECK_INT(cel_transport_inspect_exchange(ctx, site.bus, "shop"), CEL_ENOTFOUND);
+        declare_shop();
+        cel_sleep_ms(ctx, SECONDS(1));
+        check_orders_bound();
+        CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
+}
+
+WORLD_TEST(a_denied_restore_is_a_stall_and_is_retried)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        return_empty();
+        site.broker.vhost.takes_no_queues = true;
+        cel_sleep_ms(ctx, SECONDS(30));
+        CHECK(is_orders_stalled);
+        CHECK_INT(cel_transport_inspect_exchange(ctx, site.bus, "shop"), CEL_ENOTFOUND);
+        site.broker.vhost.takes_no_queues = false;
+        cel_sleep_ms(ctx, SECONDS(10));
+        check_orders_bound();
+        CHECK(!is_orders_stalled);
+        CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
+}
+
+WORLD_TEST(a_worker_does_not_restore_a_queue_that_its_start_has_found)
+{
+        CHECK(declare_in_broker("orders", false));
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        return_empty();
+        close_after_stall(ctx, worker);
+}
+
+WORLD_TEST(a_worker_does_not_restore_a_queue_that_an_administrator_has_replaced)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        broker_delete_queue(&site.broker, "orders");
+        cel_sleep_ms(ctx, SECONDS(10));
+        CHECK(declare_in_broker("orders", false));
+        cel_sleep_ms(ctx, SECONDS(10));
+        return_empty();
+        close_after_stall(ctx, worker);
+}
+
+WORLD_TEST(a_worker_without_keys_does_not_restore_its_queue)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 0);
+
+        return_empty();
+        close_after_stall(ctx, worker);
+}
+
+WORLD_TEST(a_worker_does_not_restore_its_queue_while_its_dead_letter_queue_exists)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        return_empty();
+        CHECK(declare_in_broker("orders.dead", false));
+        close_after_stall(ctx, worker);
+}
+
+WORLD_TEST(an_earlier_reconnect_does_not_restore_deleted_queues)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        broker_crash(&site.broker);
+        cel_sleep_ms(ctx, SECONDS(30));
+        delete_all_of_orders();
+        close_after_stall(ctx, worker);
+
+        worker = open_orders(ctx, &declaring, 2);
+        delete_all_of_orders();
+        close_after_stall(ctx, worker);
+}
+
+WORLD_TEST(a_worker_does_not_restore_its_exchange_alone)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        broker_crash(&site.broker);
+        delete_shop();
+        cel_sleep_ms(ctx, SECONDS(120));
+        CHECK_INT(cel_transport_inspect_exchange(ctx, site.bus, "shop"), CEL_ENOTFOUND);
+        delete_all_of_orders();
+        close_after_stall(ctx, worker);
+}
+
+WORLD_TEST(a_stopped_node_causes_no_restore_and_prevents_no_later_restore)
+{
+        cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+        log_count_begin("WORKER-QUEUE-RESTORED");
+        silence("orders*", BROKER_NODE_STOPPED);
+        broker_crash(&site.broker);
+        cel_sleep_ms(ctx, SECONDS(60));
+        CHECK(is_orders_stalled);
+        silence(NULL, BROKER_NODE_STOPPED);
+        cel_sleep_ms(ctx, SECONDS(120));
+        CHECK_INT(log_count_end(), 0);
+        return_empty();
+        cel_sleep_ms(ctx, SECONDS(10));
+        check_orders_bound();
+        CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
 }
