@@ -343,3 +343,34 @@ def test_a_worker_begins_a_replayed_event_at_attempt_1(bus):
             (line,), _ = run(bus, DEAD, *LIST, '--reason', 'max_attempts')
             first_failures.add(line['first_failure'])
             assert (line['attempts'], site.count('attempt')[name], len(first_failures)) == (2, 2 * rounds, rounds)
+
+
+# --- The limits behind the reason `rejected` ---
+
+@pytest.mark.sanitized
+def test_the_limits_are_subrows_of_rejected_whose_count_a_purge_deletes(bus):
+    def read_text(subcommand):
+        return run_program('bridge', 'dead-letters', subcommand, '--queue', DEAD, '--url', bus.url()).stdout.splitlines()
+
+    exhausted, crashed = 'attempt 3 has failed (max_attempts): down', '15 deliveries have ended without a result'
+    letters = [('rejected', 'no max_attempts'), ('rejected', exhausted), ('rejected', crashed), ('rejected', exhausted), ('max_attempts', exhausted)]
+    declare(bus, DEAD)
+    for day, (reason, error) in enumerate(letters, 1):
+        headers = {'x-celadon-reason': reason, 'x-celadon-error': error, 'x-celadon-dead-at': f'2020-01-0{day}T00:00:00Z'}
+        bus.publish(b'{}', exchange='', key=DEAD, **headers)
+
+    assert [' '.join(line.split()) for line in read_text('summary')[1:]] == [
+        '- rejected 0 4 2020-01-01T00:00 2020-01-04T00:00',
+        'of which max_attempts 2 2020-01-02T00:00 2020-01-04T00:00',
+        'of which delivery_limit 1 2020-01-03T00:00 2020-01-03T00:00',
+        '- max_attempts 0 1 2020-01-05T00:00 2020-01-05T00:00',
+        '5 of 5 dead letters selected']
+    assert [line.partition(' attempts=')[0] for line in read_text('list')[:2]] == [
+        '2020-01-01T00:00:00Z reason=rejected', '2020-01-02T00:00:00Z reason=rejected detail=max_attempts']
+    listed, _ = run(bus, DEAD, *LIST)
+    assert [(line['route'], line['reason'], line['status']) for line in listed] == [('', reason, 0) for reason, _ in letters]
+    assert [line.get('detail') for line in listed] == [None, 'max_attempts', 'delivery_limit', 'max_attempts', None]
+    (rejected, other), _ = run(bus, DEAD, 'dead-letters', 'summary')
+    assert rejected['details']['max_attempts'] == {'count': 2, 'oldest': '2020-01-02T00:00:00.000Z', 'newest': '2020-01-04T00:00:00.000Z'}
+    assert 'details' not in other
+    assert run(bus, DEAD, *PURGE, '--reason', 'rejected')[0] == [{'purged': rejected['count'], 'others': 1}]
