@@ -35,6 +35,7 @@ class Settings(NamedTuple):
     prefetch: Optional[int] = 16  # of Celadon; None: its default
     rival_prefetch: int = 16
     adds_retries: bool = True  # false: aio-pika and FastStream, which have no retries of their own, dead-letter a failed event
+    round_trip_ms: int = 0  # that a proxy adds between the worker and the broker
 
 
 class Contender(contextlib.ExitStack):
@@ -76,8 +77,17 @@ class Contender(contextlib.ExitStack):
         program.await_log('READY')
         return program
 
+    def _start_delay(self) -> int:
+        """Returns the proxy's port."""
+        port: int = process.free_port()
+        command = [sys.executable, Path(__file__).with_name('delay.py'), port, self.vhost.broker.port, self.settings.round_trip_ms]
+        self.enter_context(Program('delay', command)).await_log('READY')
+        return port
+
     def _start_worker(self) -> Program:
         url, packages = (amqp_url(self.vhost), PYTHON_PACKAGES) if self.name in COMPARED_WITH else (self.vhost.url(), self.build / 'python')
+        if self.settings.round_trip_ms:
+            url = url.replace(f':{self.vhost.broker.port}/', f':{self._start_delay()}/')
         prefetch = self.settings.rival_prefetch if self.name in COMPARED_WITH else self.settings.prefetch
         settings = {**self.settings._asdict(), 'prefetch': prefetch, 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE,
                     'ledger': self.ledger.path}

@@ -67,7 +67,8 @@ def print_speed(rows: dict[str, Any], results: dict[str, Saved]) -> None:
         for position, (name, rounds) in enumerate(saved.rounds.items()):
             ours = (COMPARED_WITH | BASES).get(name, '')
             ratio = spread(divide(saved.rounds, ours, name, 'rate'), 2) if ours in saved.rounds else ''
-            print_row('' if position else rows[row].title, name, spread(column(rounds, 'rate')), ratio, spread(column(rounds, 'cpu_us')),
+            label = f'{name}, prefetch {rounds[0]["prefetch"]}' if 'prefetch' in rounds[0] else name
+            print_row('' if position else rows[row].title, label, spread(column(rounds, 'rate')), ratio, spread(column(rounds, 'cpu_us')),
                       f'{statistics.median(column(rounds, "memory_mib")):.0f}')
     duplicates = sum(figures['duplicates'] for saved in results.values() for rounds in saved.rounds.values() for figures in rounds)
     print(f'\nDuplicates in all rounds: {duplicates:,.0f}.')

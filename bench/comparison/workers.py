@@ -2,6 +2,7 @@
 """Measures the rows of the worker table."""
 import contextlib
 import itertools
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -15,6 +16,8 @@ from comparison.results import Figures, Run
 BATCH, REFILL_S = 100, 0.01
 LAST_RETRY_S = 300
 DEFAULTS = Settings(prefetch=None, rival_prefetch=256, adds_retries=False)
+REMOTE = DEFAULTS._replace(round_trip_ms=2)
+BEST, PREFETCH_COUNTS, SWEEP_S = 'best', (16, 64, 256, 1024), 2
 
 
 class Row(NamedTuple):
@@ -30,10 +33,12 @@ class Row(NamedTuple):
 
 # Adjacent rows with the same settings share their processes. The failures come last, so that their effects on a process do not count for other rows.
 ROWS = {'base': Row('beside another version', names=(ASYNC, DEF, *BASES)),
+        BEST: Row('best prefetch count of each program', backlog=max(PREFETCH_COUNTS) + 500),
         'defaults': Row('defaults, no failures', settings=DEFAULTS),
         'defaults-bad': Row('defaults, 10 % always fail', 10, warm_up_s=1.5, failures=ALWAYS, settings=DEFAULTS),
+        'remote': Row('defaults, round trip of 2 ms', settings=REMOTE, names=(ASYNC, AIO_PIKA)),
+        'remote-10ms': Row('defaults, round trip of 2 ms, handlers of 10 ms', handler_s=0.01, backlog=300, settings=REMOTE, names=(ASYNC, AIO_PIKA)),
         'handlers-100': Row('100 handlers of 50 ms', handler_s=0.05, settings=Settings(100, 200, 200), names=(ASYNC, AIO_PIKA, FASTSTREAM)),
-        'fail-0': Row('prefetch 16, no failures'),
         'handler-10ms': Row('prefetch 16, handlers of 10 ms', handler_s=0.01, backlog=100),
         'fail-10': Row('prefetch 16, 10 % fail once', 10, warm_up_s=2),  # the retries must have begun
         'fail-50': Row('prefetch 16, 50 % fail once', 50, warm_up_s=3, backlog=200)}
@@ -87,6 +92,30 @@ def compare_with_settings(run: Run, rows: Sequence[str], settings: Settings) -> 
             run.compare(row, names, lambda name: measure_round(name, ROWS[row]))
 
 
+def with_prefetch(count: int) -> Settings:
+    return DEFAULTS._replace(prefetch=count, rival_prefetch=count)
+
+
+def find_best_prefetch(run: Run, name: str) -> int:
+    rates = {}
+    for count in PREFETCH_COUNTS[:1] if run.is_smoke else PREFETCH_COUNTS:
+        with start(run, name, with_prefetch(count)) as contender:
+            rates[count] = measure(contender, ROWS[BEST], SWEEP_S)['rate']
+        print(f'{time.strftime("%T")} sweep, {name}: prefetch {count}, rate {rates[count]:.0f}', file=sys.stderr)
+    return max(rates, key=lambda count: rates[count])
+
+
+def compare_at_best_prefetch(run: Run) -> None:
+    """The sweep's rates do not count, because the highest of several short rounds is partly luck."""
+    counts = {name: find_best_prefetch(run, name) for name in run.select(ROWS[BEST].names)}
+    with contextlib.ExitStack() as stack:
+        contenders = {name: stack.enter_context(start(run, name, with_prefetch(count))) for name, count in counts.items()}
+        run.compare(BEST, list(counts), lambda name: {**measure(contenders[name], ROWS[BEST], run.seconds), 'prefetch': counts[name]})
+
+
 def compare(run: Run, rows: Sequence[str]) -> None:
-    for settings, group in itertools.groupby((row for row in rows if run.base or row != 'base'), lambda row: ROWS[row].settings):
+    if BEST in rows:
+        compare_at_best_prefetch(run)
+    others = [row for row in rows if row != BEST and (run.base or row != 'base')]
+    for settings, group in itertools.groupby(others, lambda row: ROWS[row].settings):
         compare_with_settings(run, list(group), settings)
