@@ -198,6 +198,21 @@ async def test_running_events_share_one_task_and_a_stop_waits_for_these_events(w
     assert asyncio.all_tasks() == before and not worker._requests
 
 
+@in_a_loop
+async def test_an_exception_whose_truth_value_is_false_is_logged_with_its_traceback(bus, caplog):
+    class EmptyErrors(Exception):
+        def __len__(self):
+            return 0
+
+    async def handle(event):
+        raise EmptyErrors
+
+    async with aio.connect(bus.url()) as link, link.worker(handle, queue='orders', max_attempts=1) as worker:
+        await link.publish('orders', 1)
+        await until(lambda: worker.stats().dead_lettered)
+    assert 'raise EmptyErrors' in caplog.text
+
+
 def test_an_exit_during_the_start_of_an_event_requeues_the_event(bus):
     assert run(bus, '''
 async def main():
