@@ -871,6 +871,13 @@ WORLD_TEST(an_earlier_reconnect_does_not_restore_deleted_queues)
         worker = open_orders(ctx, &declaring, 2);
         delete_all_of_orders();
         close_after_stall(ctx, worker);
+
+        worker = open_orders(ctx, &declaring, 2);
+        return_empty();
+        cel_sleep_ms(ctx, SECONDS(7)); /* between the restore and the next check */
+        check_orders_bound();
+        delete_all_of_orders();
+        close_after_stall(ctx, worker);
 }
 
 WORLD_TEST(a_worker_does_not_restore_its_exchange_alone)
