@@ -7,7 +7,8 @@
  * - Only the worker that has created the queue knows the queue's type and arguments. An import of definitions skips an existing queue, so
  *   another worker's declaration would replace an administrator's quorum queue with a classic queue.
  * - A worker without keys knows no binding, so its new queue would only hide the loss.
- * - Without a reconnect, or while NAME.dead exists, an operator or a policy has deleted the queue. */
+ * - Without a reconnect, or while NAME.dead exists, an operator or a policy has deleted the queue.
+ * - A topic exchange in place of a fanout exchange would drop events. */
 #include "base/broker_error.h"
 #include "driver/predeclared.h"
 #include "notify/worker.h"
@@ -19,6 +20,7 @@
 struct own_queue {
         uint64_t reconnects; /* of the transport, when the queue last existed */
         bool is_missing;
+        bool restores_exchange;
         unsigned bindings_n;
         struct {
                 char exchange[QUEUE_NAME_BYTES], key[QUEUE_NAME_BYTES];
@@ -44,13 +46,23 @@ static bool is_queue_missing(cel_ctx *ctx, const worker *w, const char *name)
 static void bind_immediately(cel_ctx *ctx, const worker *w)
 {
         const struct own_queue *own = w->own_queue;
-        int r = plain_queue_declare_exchange(ctx, w);
+        int r = own->restores_exchange ? plain_queue_declare_exchange(ctx, w) : 0;
 
         for (unsigned i = 0; i < own->bindings_n && r >= 0; i++)
                 r = cel__transport_bind(ctx, w->transport,
                                         &(cel_queue){.name = w->name,
                                                      .exchange = own->bindings[i].exchange,
                                                      .binding_key = own->bindings[i].key});
+}
+
+/* The start declares a missing exchange. An existing exchange must equal that declaration. */
+static bool can_restore_exchange(cel_ctx *ctx, const worker *w)
+{
+        if (!*w->declared_exchange)
+                return false;
+        int r = cel__transport_compare_exchange(ctx, w->transport, w->declared_exchange);
+
+        return r >= 0 || r == CEL_ENOTFOUND;
 }
 
 int restore_enable(cel_ctx *ctx, worker *w, const cel_notification_target *bindings, unsigned n)
@@ -65,6 +77,7 @@ int restore_enable(cel_ctx *ctx, worker *w, const cel_notification_target *bindi
                 snprintf(own->bindings[i].exchange, QUEUE_NAME_BYTES, "%s", bindings[i].exchange);
                 snprintf(own->bindings[i].key, QUEUE_NAME_BYTES, "%s", bindings[i].topic);
         }
+        own->restores_exchange = can_restore_exchange(ctx, w);
         w->own_queue = own;
         return 0;
 }

@@ -174,7 +174,7 @@ async def test_declare_exchange_needs_the_configure_permission_only_for_a_missin
             await link.worker(print, queue=QUEUE, **DECLARING).__aenter__()
         with bus.channel() as channel:
             channel.exchange_declare('shop', 'fanout', durable=False, auto_delete=False)
-        async with link.worker(lambda event: None, queue=QUEUE, **DECLARING) as worker:
+        async with link.worker(lambda event: None, queue=f'{QUEUE}-new', **DECLARING) as worker:
             await link.publish('any key', 1, exchange='shop')
             await until(lambda: worker.stats().handled)
 

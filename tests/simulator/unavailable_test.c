@@ -726,10 +726,10 @@ static bool has_queue(const char *queue)
         return declare_in_broker(queue, true);
 }
 
-static void declare_shop(void)
+static void declare_shop(const char *type)
 {
         broker_begin(&site.broker);
-        CHECK(vhost_declare_exchange(&site.broker.vhost, "shop", "topic", true, false));
+        CHECK(vhost_declare_exchange(&site.broker.vhost, "shop", type, true, false));
         broker_commit(&site.broker);
 }
 
@@ -793,16 +793,32 @@ WORLD_TEST(a_worker_restores_its_own_queues_and_binds_immediately_after_each_los
 
 WORLD_TEST(a_restored_queue_waits_for_the_exchange_of_another_program)
 {
-        declare_shop();
+        declare_shop("topic");
         cel_notification_listener *worker = open_orders(ctx, &(cel_worker_binding){.quorum = true}, 2);
 
         return_empty();
         cel_sleep_ms(ctx, SECONDS(30));
         CHECK_INT(cel_transport_inspect_exchange(ctx, site.bus, "shop"), CEL_ENOTFOUND);
-        declare_shop();
+        declare_shop("topic");
         cel_sleep_ms(ctx, SECONDS(1));
         check_orders_bound();
         CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
+}
+
+WORLD_TEST(a_worker_restores_an_existing_exchange_only_if_the_type_stays_the_same)
+{
+        for (int is_topic = 0; is_topic <= 1; is_topic++) {
+                declare_shop(is_topic ? "topic" : "fanout");
+                cel_notification_listener *worker = open_orders(ctx, &declaring, 2);
+
+                return_empty();
+                cel_sleep_ms(ctx, SECONDS(30));
+                CHECK(has_queue("orders"));
+                CHECK_INT(cel_transport_inspect_exchange(ctx, site.bus, "shop"),
+                          is_topic ? 0 : CEL_ENOTFOUND);
+                CHECK_INT(cel_notification_listener_close(ctx, worker), 0);
+                delete_all_of_orders();
+        }
 }
 
 WORLD_TEST(a_denied_restore_is_a_stall_and_is_retried)
