@@ -18,9 +18,6 @@ bool bridge_event_redact(const bridge_event *event, const char *text, size_t n, 
  * Errors: CEL_ENOMEM. */
 int bridge_is_oslo_body(const char *body, size_t n);
 
-/* Does this name suggest a secret? Prefers false positives to leaks. */
-bool bridge_is_secret(const char *name, size_t n);
-
 /* Newer releases of oslo.messaging send null for the token. */
 #define BRIDGE_NO_TOKEN "null"
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/event/redact_context.h"
+#include "bridge/text/secret_names.h"
 #include "test.h"
 
 #include <jansson.h>

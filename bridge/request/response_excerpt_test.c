@@ -93,6 +93,25 @@ TEST(credentials_are_hidden_however_the_api_escapes_them)
         check_hidden("Basic c2tfbGl2ZTo=", "no key sk_live", false, "no key ***");
 }
 
+TEST(every_word_of_a_passphrase_is_hidden)
+{
+        check_hidden("Bearer correct horse battery", "Bearer correct horse battery, correct horse battery",
+                     false, "Bearer ***, ***");
+        check_hidden("correct horsebattery", "not correct horsebattery", false, "not ***");
+        check_hidden("Token swordfish", "not swordfish", false, "not ***");
+        check_hidden("Bearer abc", "Bearer abc, abc", false, "***, abc");
+}
+
+TEST(a_password_that_resembles_a_path_is_hidden)
+{
+        bridge_sent_secret password = {.text = "/ab#sword{fish"};
+        const bridge_target_config to = {.url = URL, .secrets = &password};
+        char text[] = "not /ab#sword{fish";
+
+        text[bridge_hide_secrets(&to, NULL, text, strlen(text), false)] = '\0';
+        CHECK_STR(text, "not /***");
+}
+
 TEST(a_truncated_or_replaced_token_is_hidden)
 {
         check_hidden("Bearer t0ken-of-today", "invalid: t0ken-of", true, "invalid: ***");
