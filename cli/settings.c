@@ -136,8 +136,8 @@ int cli_read_setting(const cli_verb *verb, const cli_value *flag, void *job)
         if (text && *text) {
                 const char *takes = cli_read_value(flag, text, job);
 
-                return takes ? cli_refuse(verb, "CELADON_URL is %s, expected %s", bridge_quote(text).text,
-                                          takes)
+                return takes ? cli_refuse(verb, "CELADON_URL is %s, expected %s",
+                                          bridge_quote_secret(text).text, takes)
                              : 0;
         }
         if (!load_files(verb))
@@ -148,8 +148,11 @@ int cli_read_setting(const cli_verb *verb, const cli_value *flag, void *job)
                 const char *takes = node ? cli_read_value(flag, node->text, job) : NULL;
 
                 if (takes) {
-                        bridge_report_node(&report, node, "\"%s\" is %s, expected %s", flag->name,
-                                           bridge_quote(node->text).text, takes);
+                        bridge_report_node(
+                                &report, node, "\"%s\" is %s, expected %s", flag->name,
+                                (cli_may_be_secret(flag) ? bridge_quote_secret : bridge_quote)(node->text)
+                                        .text,
+                                takes);
                         return CLI_CONFIG;
                 }
                 if (node)
