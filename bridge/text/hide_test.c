@@ -44,6 +44,7 @@ TEST(other_text_stays_readable)
 {
         check_hidden("да", "\\u043d\\u0435\\u0442\\u0443 нет", false, "\\u043d\\u0435\\u0442\\u0443 нет");
         check_hidden("abcd", "ab&amp;d ab?d ab+d abc", true, "ab&amp;d ab?d ab+d abc");
+        check_hidden("swordfish", "a swordsman", true, "a swordsman");
         check_hidden("abc", "abc", false, "abc");
         check_hidden("production-europe-west", "production-europe-east product...", false,
                      "production-europe-east product...");
