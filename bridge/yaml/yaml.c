@@ -11,6 +11,8 @@
  * so a short file cannot grow into a large tree. */
 #include "bridge/yaml/yaml.h"
 
+#include "base/password.h"
+
 #include <celadon/error.h>
 #include <stdio.h>
 #include <string.h>
@@ -319,7 +321,8 @@ static int read_alias(builder *b, const yaml_event_t *event, unsigned depth, bri
                         return copy_node(b, event->start_mark, a->value, depth, ret_node);
         bridge_report_at(b->report, (unsigned)event->start_mark.line + 1,
                          (unsigned)event->start_mark.column + 1,
-                         "the anchor &%s is not defined before this alias", name);
+                         "the anchor &%s is not defined before this alias",
+                         cel__is_quotable_name(name) ? name : "***");
         return CEL_EINVAL;
 }
 

@@ -50,7 +50,7 @@ def test_an_error_repeats_an_ordinary_setting():
                             (outbound('auth: {%s: }'), 'baerer'),
                             (outbound('auth: {%s: 1}'), 'bearerToken'),
                             (outbound('headers: {X-Shop: "{env:%s}"}'), 'S3_GUEST'),
-                            (outbound('headers: {%s: }'), 'X-Shop-Id'),
+                            (outbound('headers: {%s: }'), 'X-B3-Sampled'),
                             (outbound('ca_file: %s'), 'certs/ShopCorpGlobalRootG2.pem'),
                             (outbound('tls: {client_key: %s}'), 'certs/bridge.key'),
                             (outbound('%s'), 'timeout:5s'),
@@ -64,6 +64,9 @@ def test_a_masked_error_still_names_the_mistake():
     assert 'unknown flag "-url=***"; did you mean "--url"?' in error_of('listen', f'-url=shop:{TOKEN}@127.0.0.1:1')
     assert 'amqp://***: ' in error_of('bridge', 'check', f'amqp://shop:{TOKEN}@127.0.0.1:1/')
     assert '"/hooks/in?token=***"' in check_config(inbound(f'/hooks/in?token={TOKEN}'))[1]
+    assert 'header "Content-Type:***"' in check_config(outbound('headers: {Content-Type:text/csv}'))[1]
+    assert 'the anchor &*** is' in check_config(outbound(f'auth: {{bearer: *{TOKEN}}}'))[1]
+    assert ': "***" is not quoted' in error_of('notify', 'paid', '--context', f'{{auth_token:{TOKEN}}}')
     assert 'unknown key "bearer:***"' in check_config(outbound(f'auth: {{bearer:{TOKEN}}}'))[1]
 
 
