@@ -105,6 +105,7 @@ def test_every_link_of_the_installed_manual_and_alert_rules_has_a_target(install
     targets = [page.parent / target for page, text in prose.items() for target in re.findall(r'\]\(([^)\s#:]+)[#)]', text)]
     targets += [manual / page for page in re.findall(r'/manual/(.*)#', alerts.read_text())]
     assert len(targets) > 100 and [target for target in targets if not target.exists()] == []
+    assert '](SECURITY.md)' in prose[manual / 'index.md']
 
 
 def test_a_program_finds_the_version_it_was_built_for(installed):
