@@ -373,10 +373,10 @@ def test_echoes_of_apis_proxies_and_token_issuers(sandbox, canaries, log_format,
 
 
 def test_the_echo_of_a_secret_that_contains_another_variables_value(sandbox, canaries):
-    sandbox.environment['TENANT'] = 'shop'
+    tenant = sandbox.environment['TENANT'] = canaries.plant('<secret>', canaries.invent('hex'))
     headers = 'X-Shop: "{env:<name>}"', 'X-Tenant: "{env:TENANT}"'
     site = EchoSite(sandbox, canaries, 'text')
-    site.configure([canaries.plant(f'url: "{API}/json", headers: {{{", ".join(order)}}}', 'shop_' + canaries.invent('hex'))
+    site.configure([canaries.plant(f'url: "{API}/json", headers: {{{", ".join(order)}}}', f'sk_{tenant}_' + canaries.invent('hex'))
                     for order in (headers, headers[::-1])])
     site.start()
     site.publish()

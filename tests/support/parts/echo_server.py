@@ -23,7 +23,7 @@ class EchoHandler(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers.get('Content-Length', 0))).decode()
         style = urlsplit(self.path).path.split('/')[1]
-        headers = [self.headers[name].encode('latin-1') for name in ('Authorization', 'Proxy-Authorization', 'X-Shop', 'X-Shop-Key') if name in self.headers]
+        headers = [self.headers[name].encode('latin-1') for name in ('Authorization', 'Proxy-Authorization', 'X-Shop', 'X-Tenant') if name in self.headers]
         self.requests.append(' '.join([self.path, *map(bytes.decode, headers), body]))
 
         values = [header.decode('latin-1' if style == 'latin1' else 'utf-8') for header in headers]
