@@ -107,13 +107,13 @@ CEL_BEGIN
 /* Could this URL be opened? Looks at its text only: at no file that it names, at no bus. NULL cannot.
  * Waits:  never.
  * Errors: CEL_EINVAL (the URL or one of its options), CEL_ENOSUPPORT (the scheme), CEL_ENOMEM; `why` is then a
- *         sentence, in which the password never appears. */
+ *         sentence, which omits each part of the URL that looks like a password. */
 CEL_API int cel_transport_check_url(const char *url, char *why, size_t why_bytes);
 
 /* Open a transport on the ctx's loop. Any ctx may publish; all else is for tasks of that loop: consuming and declaring from
  * elsewhere is CEL_ENOSUPPORT, closing and freeing aborts. Connecting goes on in the background; a bus that is down is no
  * error here.
- * Owns:   *ret_transport is yours. `url` is copied; its password never appears in a log or an error.
+ * Owns:   *ret_transport is yours. `url` is copied; the percent-encoded password of a valid URL appears in no log or error.
  * Waits:  never.
  * Errors: as cel_transport_check_url(); CEL_EINVAL (a file that the URL names), CEL_ENOSUPPORT (a thread's
  *         ctx). */
