@@ -57,6 +57,12 @@ TEST(the_start_of_a_shortened_secret_is_hidden)
         check_hidden("Tq7mZx2KpW9vRb4N", "no key Tq7mZx2KpW9v here", false, "no key *** here");
 }
 
+TEST(another_token_with_the_same_start_is_hidden_to_its_end)
+{
+        check_hidden("Tq7mZx2KpW9v.first", "[\"Tq7mZx2KpW9v.sec\\/ond%3D\", Tq7mZx2KpW9v.third]", false,
+                     "[\"***\", ***]");
+}
+
 TEST(a_secret_is_hidden_wherever_the_excerpt_ends)
 {
         static const char echo[] = "open%20\\ud83d\\udd11&quot;€sesame";

@@ -137,7 +137,8 @@ def test_gzip_keeps_the_coding_of_a_truncated_or_large_undecodable_body(bus, api
         assert (request.body, request.headers['content-encoding']) == (body, 'deflate')
 
 
-def test_a_compressed_batch_has_kombus_text_in_utf8(bus, api, start_bridge):
-    start_gzip_route(bus, api, start_bridge, batch={'count': 2, 'format': 'lines'})
+@pytest.mark.parametrize('count', [2, 1])
+def test_a_compressed_batch_has_kombus_text_in_utf8(bus, api, start_bridge, count):
+    start_gzip_route(bus, api, start_bridge, batch={'count': count, 'format': 'lines'})
     publish_with_kombu(bus, 'orders', b'K\xf6ln\n', 'text/plain', content_encoding='iso-8859-1')
     assert read_gzip(api.requests.get(0))[0] == 'Köln\n'.encode()
