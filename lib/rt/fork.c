@@ -6,7 +6,6 @@
 
 #include <celadon/log.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
@@ -15,7 +14,6 @@ enum { BITS = 64, SOCKETS_MAX = 65536 }; /* those with greater numbers stay open
 unsigned cel__generation;
 
 static _Atomic int runtimes;
-static _Thread_local sigset_t mask_before_fork;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static _Atomic uint64_t sockets[SOCKETS_MAX / BITS]; /* a bit for each descriptor */
 
@@ -52,27 +50,9 @@ static void in_child(void)
         cel_log_set_sink(NULL, NULL); /* it may count on threads, too */
 }
 
-/* A parent can signal its child before in_child() has run. The handler would then see the parent's signal watches. */
-static void block_stop_signals(void)
-{
-        sigset_t signals;
-
-        sigemptyset(&signals);
-        sigaddset(&signals, SIGTERM);
-        sigaddset(&signals, SIGINT);
-        pthread_sigmask(SIG_BLOCK, &signals, &mask_before_fork);
-}
-
-static void restore_signal_mask(void)
-{
-        pthread_sigmask(SIG_SETMASK, &mask_before_fork, NULL);
-}
-
 static void install(void)
 {
         pthread_atfork(NULL, NULL, in_child);
-        pthread_atfork(block_stop_signals, restore_signal_mask,
-                       restore_signal_mask); /* in a child, after in_child() */
 }
 
 void cel__fork_count_runtime(int change)

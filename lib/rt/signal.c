@@ -35,6 +35,7 @@ static atomic_flag lock = ATOMIC_FLAG_INIT;
 /* Under the lock: */
 static cel__list watches = {&watches, &watches};
 static unsigned watches_n;
+static pid_t watching_pid; /* a child can get a signal before cel__signals_after_fork() */
 static unsigned watchers_of[SIGNALS];
 static struct sigaction previous[SIGNALS]; /* what was there before us */
 static bool installed[SIGNALS];            /* ours was put there, and not taken away by us */
@@ -116,7 +117,7 @@ bool cel__signal_has_idle_handler(int signal_number)
 
         sigaction(signal_number, NULL, &current);
         take_lock();
-        bool is_idle = is_ours(&current) && watchers_of[signal_number] == 0;
+        bool is_idle = is_ours(&current) && (watchers_of[signal_number] == 0 || watching_pid != getpid());
         release_lock();
         return is_idle;
 }
@@ -194,6 +195,7 @@ static int watch_locked(cel_signal_watch *watch)
                 done |= bit(n);
         }
         watches_n++;
+        watching_pid = getpid();
         cel__list_append(&watches, &watch->node);
         return 0;
 }
