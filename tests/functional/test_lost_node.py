@@ -32,7 +32,7 @@ RECOVERY_S = 120 + PATIENCE_S  # the other nodes consider a frozen node down aft
 ORDERS_MAX = 5000
 LOST_QUEUES = 'legacy', 'legacy-jobs', 'celadon.dead.audit'
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.restarts]
 soak = pytest.mark.skipif(not os.environ.get('CELADON_SOAK'), reason='`make soak-lost-node` runs this test')
 
 
