@@ -249,6 +249,7 @@ def test_no_update_under_a_lock_is_lost(request_of, conductor, host):
     assert request_of(host, 'release', flavor=small) == 10 - 4
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('host', STEPS)
 def test_a_timer_and_a_listener_go_on_after_a_failure(call, bus, agents, heard, host):
     async def notify(*payloads):

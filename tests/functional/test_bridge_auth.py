@@ -40,6 +40,7 @@ def test_a_new_token_in_a_file_is_sent_without_a_restart(bus, api, start_bridge,
     assert not any(secret in line.raw for line in bridge.log.items() for secret in ('old', 'new'))
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_crowd_of_events_gets_one_token_and_another_one_when_it_is_refused(bus, api, start_bridge, tmp_path):
     secret = tmp_path / 'secret'

@@ -44,6 +44,7 @@ def queue(bus):
         channel.queue_declare('payments', durable=True, auto_delete=False, arguments={'x-single-active-consumer': True})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('message_id, cause', [(None, 'reconnect'), ('pay-1', 'reconnect'), ('pay-1', 'reload')])
 def test_a_history_survives_a_redelivery_and_does_not_pass_to_an_equal_event(bus, api, start_bridge, message_id, cause):
     api.respond = lambda request: 500
@@ -220,6 +221,7 @@ def test_a_retried_call_is_maybe_delivered_if_rabbitmq_has_requeued_the_call_mea
         assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_other_keys_are_called_stalled_only_when_the_prefetch_is_full(bus, api, start_bridge):
     """The prefetch count is 24."""
     api.respond = lambda request: 200 if request.key == 'other' else 500

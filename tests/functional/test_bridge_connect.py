@@ -24,6 +24,7 @@ def target(api, **settings):
     return {'url': api.https_url, 'timeout': '10s'} | settings
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_client_certificate_is_shown_and_replaced_without_a_restart(bus, secure_api, start_bridge, tmp_path):
     """To a server whose certificate is good for another name than the URL's."""

@@ -326,6 +326,7 @@ def test_a_dead_letter_that_does_not_name_its_source_queue_stays_after_a_replay(
 REMOVALS = [['dead-letters', 'purge', '--yes'], ['replay', '--rate', '1000/s']]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('words', REMOVALS, ids=['purge', 'replay'])
 def test_list_prints_each_removed_dead_letter(bus, tmp_path, words):
     prepare(bus, 'classic', [letter(number) for number in range(9)])
@@ -478,6 +479,7 @@ def test_a_second_command_fails_while_the_first_reads_the_queue(bus, tmp_path, q
         assert len(first.communicate(timeout=PATIENCE_S)[0].splitlines()) == LETTERS and first.returncode == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('queue', [20, HIGH])
 def test_a_count_of_0_is_confirmed(bus, tmp_path, queue):
     """The proxy answers the first two counts as RabbitMQ does for a slow quorum queue."""

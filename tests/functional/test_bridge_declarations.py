@@ -30,6 +30,7 @@ def problems(bridge):
     return [line for line in bridge.log.items() if line.level in ('WARN', 'ERROR') and line.id.startswith('BRIDGE-')]
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_two_bridges_keep_the_order_of_an_inbound_routes_queue(bus, api, ask):
     delivered, failures = [], []

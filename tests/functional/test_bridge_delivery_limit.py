@@ -47,6 +47,7 @@ def all_ids(count):
     return sorted(f'e{number}' for number in range(count))
 
 
+@pytest.mark.long
 def test_a_route_that_only_implies_no_limit_does_not_close_its_channel_for_memory(bus, api, start_bridge, tmp_path):
     source = {'binding': {'exchange': 'amq.topic', 'keys': ['#'], 'queue': 'q', 'quorum': True, 'single_active_consumer': True}}
     path = tmp_path / 'checked.yaml'

@@ -83,6 +83,7 @@ def test_a_standby_points_to_the_active_bridge_which_skips_without_its_configura
     assert len(bus.take('celadon.dead.ledger')) == 1
 
 
+@pytest.mark.long
 def test_a_bridge_that_has_lost_its_event_in_a_failover_may_be_a_standby(bus, api, start):
     declare(bus, QUORUM | SINGLE)
     api.respond = lambda request: 500
@@ -138,6 +139,7 @@ def test_a_delivery_limit_above_the_limit_of_the_queue_is_reported(bus, api, sta
     assert ['set "delivery_limit: 5"' in report for report in reports] == [is_above] * 3
 
 
+@pytest.mark.long
 def test_doctor_notes_events_without_an_order_key(bus, api, start):
     declare(bus, SINGLE)
     bridge = start(config(bus, api.url, **ORDERED))
@@ -173,6 +175,7 @@ def test_doctor_warns_of_an_auto_delete_source_and_leaves_it_alone(bus, api, tmp
     assert len(bus.take('payments')) == 1
 
 
+@pytest.mark.long
 def test_removed_binding_keys_are_reported_with_commands_that_remove_only_those_keys(broker, bus, api, start):
     def with_keys(*keys):
         return config(bus, api.url, **{'from': {'binding': {'exchange': 'amq.topic', 'queue': 'pay/ments', 'keys': list(keys)}}})

@@ -21,6 +21,7 @@ def test_a_single_active_consumer_that_the_user_cannot_see_is_unseen_and_not_abs
     assert ('has no single active consumer' in site.doctor().risk) == (arguments == QUORUM)
 
 
+@pytest.mark.long
 def test_a_monitoring_user_without_permissions_gets_the_command_that_helps(bus):
     site = Diagnosed(bus)
     user = site.monitoring_user

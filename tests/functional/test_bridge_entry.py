@@ -427,6 +427,7 @@ def test_the_first_example_does_what_is_shown(bus, start_bridge):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_a_request_becomes_a_notification_as_oslo_messaging_has_it(bus, ask):
     audit = {'name': 'audit', 'from': {'http': '/audit/{type}'},
              'to': {'notifications': {'exchange': 'shop', 'event_type': 'shop.{path.type}', 'priority': 'warn'}}}

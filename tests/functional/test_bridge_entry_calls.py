@@ -68,6 +68,7 @@ class Replier:
                                         routing_key=message.properties['reply_to'])
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_web_server_answers_through_the_queue(bus, ask, api):
     bridge, client = ask(bus.url(), ASK, route(api.url, **ANSWER))

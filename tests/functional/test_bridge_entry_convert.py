@@ -33,6 +33,7 @@ def ids(messages):
     return [message.properties['message_id'] for message in messages]
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_secrets_in_a_header_in_basic_and_in_the_query_rotate_and_do_not_leak(bus, ask, tmp_path):
     old, new = tmp_path / 'old', tmp_path / 'new'

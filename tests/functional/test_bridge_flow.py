@@ -77,6 +77,7 @@ def test_what_waits_for_the_rate_of_a_server_waits_in_its_queue(bus, api, start_
     assert bridge.times_parked() == 0
 
 
+@pytest.mark.long
 def test_an_adaptive_route_finds_out_what_the_api_can_take(bus, api, start_bridge):
     """An API that refuses more than four at once is not asked for sixteen again and again."""
     lock, flying, seen = threading.Lock(), [0], []

@@ -173,6 +173,7 @@ def test_a_browser_is_refused_what_a_foreign_page_asks_for(bus, ask, api):
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 def test_webhooks_are_taken_as_their_senders_sign_them(bus, ask, place):
     """At the time of the examples."""
     clock = WallClock()
@@ -267,6 +268,7 @@ SLACK = (b'token=xyzz0WbapA4vBCDEFasx0q6G&team_id=T1DC2JH3J&team_domain=testteam
          b'96rGlfmibIGlgcZRskXaIFfN&trigger_id=398738663015.47445629121.803a0bc887a14d10d2c447fce8b6703c')
 
 
+@pytest.mark.long
 def test_the_recipe_takes_webhooks_as_other_senders_sign_them(bus, ask, place):
     """By the rules of their manuals, at the time of Slack's example."""
     page = pathlib.Path(__file__).parents[2] / 'docs/reference/webhook-senders.md'

@@ -113,6 +113,7 @@ def test_top_names_the_reason_why_a_webhook_was_not_authenticated(tmp_path, ask)
     assert admin.ask('/failures').json() == [] and not admin.route('signed')['failing']
 
 
+@pytest.mark.long
 def test_refusals_have_a_rate_limit_that_other_clients_cannot_use_up(tmp_path, ask):
     bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), {'name': 'a', 'from': {'http': '/a'}, 'match': ['json:/a exists'], 'to': {'queue': 'q'}},
                          admin={'listen': '127.0.0.1:0'})

@@ -90,6 +90,7 @@ def test_kill_9_at_random_instants_loses_nothing(bus, api, start_bridge, rng, no
     note(f'{KILLS} times kill -9: {books.balance(api.requests.items())}')
 
 
+@pytest.mark.long
 def test_kill_9_at_random_instants_keeps_the_order_of_each_key(bus, api, start_bridge, rng, note):
     """Whatever was under way, no event is sent before those of its key that were before it have been answered. The next bridge may
     be there before the broker has taken the events of the killed one back, so the queue has to serve one at a time."""
@@ -174,6 +175,7 @@ class Calls:
         return Counter((made[number], answered[number]) for number in self._numbers.values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('ack', [pytest.param('before', marks=pytest.mark.long), 'after_reply'])
 def test_kill_9_at_random_instants_costs_answers_or_second_calls_as_the_route_says(bus, api, start_bridge, calls, rng, note, ack):
     """Acknowledged before, calls in hand are lost with the bridge, and not made again; after the reply, each is answered, and

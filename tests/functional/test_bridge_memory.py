@@ -49,6 +49,7 @@ def test_a_backlog_larger_than_the_memory_goes_through_it(bus, api, start_bridge
     assert bridge.drain() == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('flow', [{}, {'order': 'queue'}], ids=['any-order', 'ordered'])
 def test_what_there_is_no_room_for_goes_back_once_and_not_again_and_again(bus, api, start_bridge, flow):
     """Quorum queues drop what is given back too often; RabbitMQ 4 does so unless it is told otherwise."""

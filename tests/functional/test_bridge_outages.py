@@ -102,6 +102,7 @@ def test_sigterm_ends_a_bridge_that_waits_for_its_broker(bus, api, start_bridge)
     assert len(bridge.lines('BRIDGE-STOPPED')) == 1
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_the_bridge_comes_back_by_itself_when_its_connections_are_closed(bus, api, start_bridge, rng, note):
     """An answer that comes when its channel has gone is not acknowledged on another one."""

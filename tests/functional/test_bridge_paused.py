@@ -52,6 +52,7 @@ def test_a_paused_route_binds_its_pool_again_after_a_reconnect(bus, api, start_b
     assert ready_and_consumers(bus, 'celadon')[1] == 0
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_a_pause_holds_for_a_standby_and_keeps_the_order(bus, api, start_bridge):
     running, paused = (config(bus, outbound(api, ORDERED, order='queue', paused=is_paused)) for is_paused in (False, True))

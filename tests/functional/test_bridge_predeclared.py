@@ -61,6 +61,7 @@ class Site:
         return Report('bridge', 'doctor', self.path, '--management', self.bus.broker.start_management().replace('//', f'//{USER}:{PASSWORD}@'))
 
 
+@pytest.mark.long
 def test_retries_dead_letters_and_commands_work_without_one_denial(bus, api, start_bridge):
     ordered = {'name': 'ordered', 'from': {'queue': 'inbox'}, 'to': {'url': api.url}, 'order': 'queue'}
     site = Site(bus, api, ordered, isolation_key='{json:/message_id}', dead_letter={'copy': 'alerts'})
@@ -182,6 +183,7 @@ def test_a_running_bridge_restores_a_binding_and_notices_deleted_queues(bus, api
     admin.wait_for_note('queue inbox', present=False)
 
 
+@pytest.mark.long
 def test_doctor_accepts_the_definitions_and_existing_classic_queues(bus, api):
     site = Site(bus, api, isolation_key='{json:/tenant}')
     for name in DEAD_LETTERS, BACKLOG:

@@ -36,6 +36,7 @@ def publish(bus, ledger, traceparent=SAMPLED, **event):
     return key
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_each_attempt_of_a_sampled_event_has_a_span_that_its_request_names(bus, api, collector, start_bridge):
     """The retry waits in a delay queue."""
@@ -65,6 +66,7 @@ def test_each_attempt_of_a_sampled_event_has_a_span_that_its_request_names(bus, 
     assert not any(b'hush' in request.body for request in collector.requests.items())
 
 
+@pytest.mark.long
 def test_a_failure_that_the_caller_gets_is_not_reported_as_a_retry(bus, api, collector, start_bridge):
     statuses = {'failed': [500], 'missing': [404], 'limited': [429], 'invalid': [422], 'retried': [503, 200]}
     api.respond = lambda request: statuses[request.key][int(request.headers['x-celadon-attempt']) - 1]
@@ -81,6 +83,7 @@ def test_a_failure_that_the_caller_gets_is_not_reported_as_a_retry(bus, api, col
     assert 'retrying' not in bridge.wait_log('BRIDGE-ROUTE-FAILING').text
 
 
+@pytest.mark.long
 def test_no_fault_of_the_collector_affects_events_or_readiness(bus, api, start_bridge):
     """Each fault has a bridge of its own, so that the waits overlap. The last collector is down."""
     partial_success = faults.answer_with(200, body=b'{"partialSuccess": {"rejectedSpans": "1"}}')

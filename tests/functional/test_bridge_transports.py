@@ -56,6 +56,7 @@ def rejects(path):
     return lambda request: 400 if request.path == path else 200
 
 
+@pytest.mark.long
 def test_each_route_has_the_broker_that_it_names_for_all_its_queues(bus, other_bus, api, start_bridge):
     """Also those of dead letters, and for replaying them."""
     def one(name, **more):

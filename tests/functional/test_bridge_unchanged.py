@@ -56,6 +56,7 @@ def random_request(rng):
                        (b'\x01' + rng.randbytes(rng.randrange(300)), {'Content_Type': 'application/octet-stream'})))
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_random_bodies_arrive_byte_for_byte_in_both_directions(bus, api, ask, rng):
     """Every tenth event also passes a delay queue."""

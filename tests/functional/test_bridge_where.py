@@ -28,6 +28,7 @@ def start(bus, api, start_bridge):
     return start
 
 
+@pytest.mark.long
 @on_both_buses
 @pytest.mark.sanitized
 def test_an_event_is_found_wherever_it_is(bus, api, start):

@@ -76,6 +76,7 @@ def check_log(lines):
     return sent - set(taken)
 
 
+@pytest.mark.long
 def test_nothing_is_lost_when_anybody_is_killed_at_any_time(file_bus, tmp_path, rng):
     victims = Victims(file_bus, tmp_path / 'log')
     for verb in ('publish', 'publish', 'consume', 'consume'):

@@ -60,6 +60,7 @@ def test_ping_writes_metrics(tmp_path):
     assert [file.name for file in tmp_path.glob('ping.*')] == ['ping.prom']
 
 
+@pytest.mark.long
 def test_ping_finds_all_servers_of_a_broker_and_leaves_nothing(broker, bus):
     """Also those of oslo.messaging, which do not have the method. Where nobody can be asked, that is told, and not called silence."""
     management = ['--management', broker.start_management()]

@@ -30,6 +30,7 @@ def write_rsa_key(path):
     subprocess.run(['openssl', 'genrsa', '-out', path, '2048'], check=True, capture_output=True)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_a_denied_message_is_sent_again_with_credentials_that_have_changed(bus, ask, tmp_path):
     bus.bind_queue('all', exchange='shop', keys=['#'])

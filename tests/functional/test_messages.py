@@ -50,6 +50,7 @@ BROKER = {  # what makes the broker refuse, and returns the URL; how long somebo
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('case', BROKER)
 def test_what_a_broker_refuses(bus, case):
     prepare, seconds, why, remedy = BROKER[case]

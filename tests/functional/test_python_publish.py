@@ -208,6 +208,7 @@ def proxy(bus):
         celadon._publisher._close_transports()
 
 
+@pytest.mark.long
 @pytest.mark.brokers
 def test_each_order_arrives_under_one_id_although_connections_break(bus, proxy):
     threads, orders = 8, [f'order-{number:03}' for number in range(200)]

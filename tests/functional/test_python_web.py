@@ -124,6 +124,7 @@ class Shop:
         process.end(self._process)
 
 
+@pytest.mark.long
 def test_the_example_books_a_payment_and_stops_on_sigterm(bus):
     with contextlib.closing(Shop(bus.notifying_url())) as shop:
         poll(lambda: shop.request('GET', '/health') == 200, 'the worker')

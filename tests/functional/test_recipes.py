@@ -266,6 +266,7 @@ class Argo:
         self.workflows.append(about(json.dumps(event['payload'])))
 
 
+@pytest.mark.long
 def test_workflows_are_started_by_the_bridge_and_by_the_old_event_sources_again(cloud, api, start_bridge, tmp_path):
     services = cloud(nova=OLD_NOVA, neutron=NEUTRON)
     argo = Argo(starting=len(services))

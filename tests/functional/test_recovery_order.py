@@ -38,6 +38,7 @@ def assert_replayed_in_order(queue, count):
     assert queue.take(queue.name, len(queue.ids)) == queue.ids
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_bodies_beyond_the_memory_bound_wait_in_a_private_unlinked_file(bus, tmp_path):
     with RecoveryQueue(bus, 'orders', 'requeued', mean_bytes=BYTES_MAX) as queue, AmqpProxy(bus.broker.port) as proxy:
@@ -164,6 +165,7 @@ def test_arrivals_with_a_priority_do_not_hide_an_older_dead_letter(newest_bus):
         assert letter['idempotency_key'] == 'e0' and 'may have hidden' in errors
 
 
+@pytest.mark.long
 def test_a_replay_says_that_events_have_overtaken_a_refused_event(bus):
     with RecoveryQueue(bus, 'orders', 'classic') as queue, AmqpProxy(bus.broker.port) as proxy:
         queue.publish(2)
@@ -180,6 +182,7 @@ def test_a_replay_says_that_events_have_overtaken_a_refused_event(bus):
         assert (queue.take('orders', 1), queue.take(queue.name, 1)) == (['e1'], ['e0'])
 
 
+@pytest.mark.long
 def test_a_replay_and_its_dry_run_count_the_skipped_events(bus):
     with RecoveryQueue(bus, 'orders', 'classic') as queue:
         bus.publish(b'{}', b'{}', exchange='', key=queue.name, **{'x-celadon-reason': 'skipped'})

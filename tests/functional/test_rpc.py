@@ -188,6 +188,7 @@ def test_a_group_is_reached_by_its_exchange_only(bus, kind):
             server.close()
 
 
+@pytest.mark.long
 def test_an_error_has_all_that_python_sent(bus):
     server = PythonServer(bus, 'errors', 's1')
     caller = CCaller(bus, 'errors')

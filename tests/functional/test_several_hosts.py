@@ -126,6 +126,7 @@ def routes_of_each_kind(api, **changes):
             inbound('bound'), inbound('inbound'), inbound('foreign', declare=False), inbound('replicated', quorum=True)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('hosts', [1, 2])
 def test_classic_queues_are_reported_once_if_the_url_has_several_hosts(bus, api, start_bridge, tmp_path, hosts):
     def reported(lines, verb):
@@ -201,6 +202,7 @@ def test_a_source_moves_to_a_quorum_queue_without_a_loss(bus, api, start_bridge,
     assert declared(bus)[0]['new'] == QUORUM and 'old' not in bus.queues()
 
 
+@pytest.mark.long
 def test_an_inbound_route_moves_to_a_quorum_queue_without_a_loss(bus, api, start_bridge):
     def config(target, *consumed):
         return entry_config(bus.url(), {**ORDERS, 'to': {'queue': target, 'quorum': target == 'new'}},

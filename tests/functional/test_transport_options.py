@@ -228,6 +228,7 @@ def test_compressed_notifications(bus, name):
 
 # --- Several hosts -------------------------------------------------------------------------------
 
+@pytest.mark.long
 @pytest.mark.parametrize('strategy', ['round-robin', 'shuffle'])
 def test_hosts_that_are_down_are_passed_over(bus, strategy):
     """With a schedule as oslo.messaging's, and with each strategy."""

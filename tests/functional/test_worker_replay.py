@@ -284,6 +284,7 @@ def test_invalid_headers_give_no_date_and_no_priority(bus):
 # --- The replayed event ---
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('queue', [pytest.param(DEAD, marks=pytest.mark.long), RETRY])
 def test_a_replayed_event_has_its_origin_and_priority_and_no_header_of_its_failures(bus, queue):
     declare(bus, queue)
