@@ -112,6 +112,16 @@ TEST(a_password_that_resembles_a_path_is_hidden)
         CHECK_STR(text, "not /***");
 }
 
+TEST(the_mask_of_one_secret_does_not_break_up_another_secret)
+{
+        bridge_sent_secret key = {.text = "Tq7mZx2KpW9vRb;second"};
+        const bridge_target_config to = {.url = URL, .secrets = &key};
+        char text[] = "Tq7mZx2KpW9vRb\\/first:Tq7mZx2KpW9vRb;second, Tq7mZx2KpW9v";
+
+        text[bridge_hide_secrets(&to, "Bearer Tq7mZx2KpW9vRb/first", text, strlen(text), false)] = '\0';
+        CHECK_STR(text, "***:***, ***");
+}
+
 TEST(a_truncated_or_replaced_token_is_hidden)
 {
         check_hidden("Bearer t0ken-of-today", "invalid: t0ken-of", true, "invalid: ***");
