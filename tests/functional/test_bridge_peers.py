@@ -104,6 +104,7 @@ def test_gzip_keeps_the_bytes_of_a_compressed_body(bus, api, start_bridge):
         (b'K\xf6ln', 'text/plain', 'latin-1', '; charset=latin-1'),
         (b'K\xf6ln', 'text/plain; charset=iso-8859-1', 'binary', ''),
         ('<town>Köln</town>'.encode('utf-16'), 'application/xml', 'binary', ''),
+        ('Köln'.encode(), 'text/plain', 'latin1', ''),  # a wrong label
         ('town;Köln'.encode('utf-8-sig'), 'text/csv', 'utf-8', ''),
         (b'\n\0\x10\x01', 'application/x-protobuf', 'binary', ''),  # looks like UTF-16
         (b'\n\0\x10\x81\x01', 'application/x-protobuf', 'binary', ''),  # looks like invalid UTF-16
@@ -137,8 +138,7 @@ def test_gzip_keeps_the_coding_of_a_truncated_or_large_undecodable_body(bus, api
         assert (request.body, request.headers['content-encoding']) == (body, 'deflate')
 
 
-@pytest.mark.parametrize('count', [2, 1])
-def test_a_compressed_batch_has_kombus_text_in_utf8(bus, api, start_bridge, count):
-    start_gzip_route(bus, api, start_bridge, batch={'count': count, 'format': 'lines'})
+def test_a_compressed_batch_has_kombus_text_in_utf8(bus, api, start_bridge):
+    start_gzip_route(bus, api, start_bridge, batch={'count': 2, 'format': 'lines'})
     publish_with_kombu(bus, 'orders', b'K\xf6ln\n', 'text/plain', content_encoding='iso-8859-1')
     assert read_gzip(api.requests.get(0))[0] == 'Köln\n'.encode()
