@@ -86,6 +86,19 @@ async def test_the_mask_does_not_bypass_the_programs_formatter(handler, monkeypa
     assert '[removed]' in handler.stream.getvalue() and KEY not in handler.stream.getvalue()
 
 
+@pytest.mark.parametrize('place', ['handler', 'logger'])
+@in_a_loop
+async def test_the_mask_does_not_bypass_a_filter_that_removes_the_exception(handler, monkeypatch, place):
+    def remove_exception(record):
+        record.exc_info = None
+        return True
+
+    owner = handler if place == 'handler' else LOG
+    monkeypatch.setattr(owner, 'filters', [*owner.filters, remove_exception])
+    await run_failing_job(RuntimeError('no booking'), OSError(TEXT))
+    assert 'no booking' in handler.stream.getvalue() and KEY not in handler.stream.getvalue()
+
+
 @in_a_loop
 async def test_a_job_with_an_unprintable_exception_runs_once(handler):
     await run_failing_job(type('ApiError', (Exception,), UNPRINTABLE['getattr'])(TEXT))
