@@ -29,7 +29,7 @@ static const struct sample {
         {"PRECONDITION_FAILED - inequivalent arg 'type' for exchange 'amq.direct' in vhost 'test-1': received 'topic' but current is 'direct'",
          .facts = 0, .setting = "type", .exchange = "amq.direct"},
         {"NOT_FOUND - no exchange 'e' in vhost 'test-1'", .facts = FACT(NO_EXCHANGE), .exchange = "e"},
-        {"NOT_FOUND - no queue 'n' in vhost 'test-1'", .facts = 0},
+        {"NOT_FOUND - no queue 'n' in vhost 'test-1'", .facts = FACT(NO_QUEUE)},
         {"PRECONDITION_FAILED - message size 20 is larger than configured max size 10", .facts = 0,
          .bytes_max = 10},
         {"PRECONDITION_FAILED - cannot declare queue 'z': queue limit in vhost 'test-1' (1) is reached",
