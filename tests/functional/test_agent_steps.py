@@ -222,6 +222,7 @@ def test_concurrent_requests_succeed_and_log_their_own_request_ids(request_of, a
     assert sorted(logged()) == sorted([(f'req-{number}', str(number)) for number in range(20)] * 2)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('host', STEPS)
 def test_the_agent_and_its_caller_catch_the_conductors_exception_by_its_class(request_of, agents, host):
     with pytest.raises(agent_api.FlavorNotFound, match='huge'):

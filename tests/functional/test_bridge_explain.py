@@ -57,6 +57,7 @@ def comparable(headers):
     return {name.lower(): None if name.lower() in VARYING else value for name, value in headers.items() if name.lower() not in OF_HTTP}
 
 
+@pytest.mark.long
 def test_explain_prints_the_request_that_the_api_gets(bus, api, start_bridge, rng, tmp_path):
     drawn = [(f'{kind}{i}', kind, rng.choice(transforms)) for i, (kind, transforms) in enumerate(itertools.product(KINDS, [JQ[:4], JQ, STEPS]))]
     routes = [draw_route(rng, *each, api.url) for each in drawn]

@@ -137,6 +137,7 @@ def test_an_rpc_topic_that_the_user_may_not_declare_is_wrong_before_the_start(bu
         declare(bus, 'compute')
 
 
+@pytest.mark.long
 def test_of_several_brokers_each_is_looked_at_and_named(broker, bus, api, tmp_path):
     other = broker.vhost()
     declare(other, 'graves', auto_delete=True)

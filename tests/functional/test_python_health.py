@@ -113,6 +113,7 @@ async def test_the_health_check_follows_the_connection_and_the_consumers(bus):
             assert await service.client('t').call({}, 'oslo_rpc_server_ping') == 'pong'
 
 
+@pytest.mark.long
 @in_a_loop
 async def test_the_health_check_fails_during_a_broker_alarm(bus):
     async with aio.connect(bus.url()) as service:

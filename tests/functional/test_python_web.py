@@ -175,6 +175,7 @@ async def running(shop):
         yield shop.app.state.worker
 
 
+@pytest.mark.long
 @in_a_loop
 async def test_the_example_books_good_orders_beside_failing_orders_and_its_probe_reports_a_stall(bus, monkeypatch):
     async def book(event):

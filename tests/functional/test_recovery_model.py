@@ -35,6 +35,7 @@ def check_sequences(bus, steps, count=SEQUENCES, concurrency=12, **options):
         pytest.fail('\n'.join([f'{len(violations)} of {count} sequences have failed', *violations]), pytrace=False)
 
 
+@pytest.mark.long
 @pytest.mark.sanitized
 def test_the_promise_holds_on_one_node(bus):
     check_sequences(bus, steps=8)

@@ -298,6 +298,7 @@ def test_a_replayed_event_has_its_origin_and_priority_and_no_header_of_its_failu
         assert event.properties.get('priority') == KINDS[queue][kind].get('x-celadon-retry-priority')
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('words', [['bus', 'move', RETRY, QUEUE], ['bridge', *REPLAY, '--limit', '1', '--queue', RETRY]], ids=['move', 'replay'])
 def test_another_programs_message_in_the_retry_queue_keeps_its_origin(bus, words):
     declare(bus, RETRY, None)
@@ -307,6 +308,7 @@ def test_another_programs_message_in_the_retry_queue_keeps_its_origin(bus, words
     assert bus.take(QUEUE, 1)[0].headers.items() >= ORIGIN.items()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('is_republished', [False, True])
 @pytest.mark.parametrize('words', [['bridge', *REPLAY, '--limit', '1', '--queue', RETRY], ['bus', 'move', RETRY, QUEUE]], ids=['replay', 'move'])
 def test_a_message_in_an_old_delay_queue_keeps_its_origin_instead_of_the_dead_letter_key(bus, words, is_republished):
