@@ -35,4 +35,5 @@ def _replace_unprintable(record: logging.LogRecord) -> bool:
     return True
 
 
-logging.getLogger('celadon').filters.insert(0, _replace_unprintable)  # the other filters may print the exception
+# This filter comes first, because the other filters may print the exception.
+logging.getLogger('celadon').filters.insert(0, _replace_unprintable)  # type: ignore[arg-type]

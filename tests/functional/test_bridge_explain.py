@@ -5,6 +5,8 @@ import gzip
 import itertools
 import json
 
+import pytest
+
 from parts import Publisher, PythonCaller, bridge_config, run_program
 
 KINDS = ['queue', 'binding', 'reply', 'notifications', 'cast', 'call']
