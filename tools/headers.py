@@ -96,7 +96,7 @@ class Reference:
                 break
             match = CONTRACT.match(line)
             if match:
-                out += ['' if not field else None, f'- **{match[1]}:** {self.prose(match[2], here)}']
+                out += ['' if not field else None, f'- *{match[1]}:* {self.prose(match[2], here)}']
                 field = True
             else:
                 field = field and line.startswith(' ')
