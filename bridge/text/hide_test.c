@@ -25,6 +25,7 @@ TEST(a_secret_that_contains_escapes_is_hidden_in_each_encoding)
         check_hidden(secret, "<p>a%41&quot;&amp;lt;\\</p>", false, "<p>***</p>");
         check_hidden(secret, "/a%2541%22&lt;%5c/", false, "/***/");
         check_hidden("open sesame\tnow", "open+sesame%09now, open sesame\\tnow", false, "***, ***");
+        check_hidden("Zk9+qP/x7Lw2Tt==", "Zk9%20qP%2Fx7Lw2Tt%3D%3D, Zk9 qP/x7Lw2Tt==", false, "***, ***");
 }
 
 TEST(a_secret_outside_ascii_is_hidden_in_each_encoding)
