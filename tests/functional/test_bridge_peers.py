@@ -87,9 +87,9 @@ def test_an_http_client_can_read_a_reply_that_kombu_has_compressed(bus, ask):
     assert (headers['Content-Encoding'], zlib.decompress(body)) == ('deflate', b'<price/>')
 
 
-def start_gzip_route(bus, api, start_bridge, **settings):
+def start_gzip_route(bus, api, start_bridge, to=None, **settings):
     declare(bus, 'orders')
-    to = {'url': api.url, 'compression': 'gzip'}
+    to = {'url': api.url, 'compression': 'gzip', **(to or {})}
     start_bridge(bridge_config(bus.url(), route(api.url, match=None, to=to, **{'from': {'queue': 'orders'}}, **settings)))
 
 
@@ -116,6 +116,19 @@ def test_gzip_keeps_the_bytes_of_a_compressed_body(bus, api, start_bridge):
     body = b'\xff\xfe\x01\x02'
     bus.publish(zlib.compress(body), exchange='', key='orders', properties={'content_type': 'audio/mpeg', 'content_encoding': 'deflate'})
     assert read_gzip(api.requests.get(len(cases))) == (body, 'audio/mpeg')
+
+
+def test_gzip_gives_a_binary_cloudevent_the_charset_of_its_bytes(bus, api, start_bridge):
+    start_gzip_route(bus, api, start_bridge, to={'cloudevents': {'mode': 'binary', 'type': 'order'}})
+    for number, (body, content_type) in enumerate([('Köln'.encode(), 'text/plain'), (b'K\xf6ln', 'text/plain; charset=iso-8859-1')]):
+        publish_with_kombu(bus, 'orders', body, 'text/plain', content_encoding='iso-8859-1')
+        assert read_gzip(api.requests.get(number)) == (body, content_type)
+
+
+def test_gzip_trusts_kombus_header_if_the_content_encoding_names_another_compression(bus, api, start_bridge):
+    start_gzip_route(bus, api, start_bridge)
+    publish_with_kombu(bus, 'orders', b'order 17', 'text/plain', content_encoding='zstd')
+    assert read_gzip(api.requests.get(0)) == (b'order 17', 'text/plain')
 
 
 def test_gzip_converts_json_and_labelled_text_and_sends_no_token(bus, api, start_bridge):
