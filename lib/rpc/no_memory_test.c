@@ -40,6 +40,9 @@ static int fail_by_name(cel_ctx *ctx, cel_request *request)
                 return cel_fail(ctx, CEL_EIO, "the disk is full");
         if (strcmp(name, "text") == 0)
                 cel_request_fail_text(request, "{\"class\": \"ValueError\"}");
+        else if (strcmp(name, "no-message") == 0)
+                cel_request_fail_with(request,
+                                      &(cel_remote_error){.class_name = "KeyError", .module = "builtins"});
         else if (strcmp(name, "result") == 0)
                 w->called -= cel_request_reply_text(request, "1") >= 0;
         else
@@ -83,7 +86,8 @@ static bool ask_failing_method(const char *name, bool is_call, int64_t allocatio
 
 TEST(no_failed_allocation_turns_a_failed_method_into_a_success)
 {
-        static const char *const names[] = {"code", "exception", "latin1", "text", "result", NULL};
+        static const char *const names[] = {"code", "exception", "latin1", "no-message",
+                                            "text", "result",    NULL};
 
         for (const char *const *name = names; *name; name++) {
                 for (int64_t allocation = 1; ask_failing_method(*name, true, allocation);)
