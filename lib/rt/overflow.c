@@ -18,6 +18,12 @@ static _Thread_local volatile sig_atomic_t passed_on; /* this fault, to the hand
 static struct sigaction previous;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* of installing */
 
+/* A crash reporter or a virtual machine decides itself what a NULL pointer means. */
+static bool has_previous_handler(void)
+{
+        return previous.sa_handler != SIG_DFL && previous.sa_handler != SIG_IGN;
+}
+
 static void on_fault(int signal_number, siginfo_t *info, void *context)
 {
         const cel_task *task = watched_loop ? watched_loop->running : NULL;
@@ -25,7 +31,8 @@ static void on_fault(int signal_number, siginfo_t *info, void *context)
 
         if (task && task->stack && address >= task->stack->guard_lo && address < task->stack->lo)
                 cel__task_overflowed(task);
-        if (inline_executor && info->si_code == SEGV_MAPERR && (uintptr_t)address < sizeof(cel_ctx))
+        if (inline_executor && info->si_code == SEGV_MAPERR && (uintptr_t)address < sizeof(cel_ctx) &&
+            !has_previous_handler())
                 cel__misuse(
                         "a job of the inline executor \"%s\" has used its ctx or another NULL pointer. An inline job has no ctx, "
                         "so it cannot wait or call cel_fail(): use CEL_EXECUTOR_GREEN",
@@ -37,7 +44,7 @@ static void on_fault(int signal_number, siginfo_t *info, void *context)
         passed_on = true;
         if (previous.sa_flags & SA_SIGINFO) {
                 previous.sa_sigaction(signal_number, info, context);
-        } else if (previous.sa_handler != SIG_DFL && previous.sa_handler != SIG_IGN) {
+        } else if (has_previous_handler()) {
                 previous.sa_handler(signal_number);
         } else {
                 /* Back to the default; the instruction faults again and the process dies of it. */

@@ -8,6 +8,8 @@
 #include <celadon/executor.h>
 #include <celadon/periodic.h>
 #include <celadon/sync.h>
+#include <signal.h>
+#include <unistd.h>
 
 /* --- Mutexes ---------------------------------------------------------------------------------- */
 
@@ -148,11 +150,18 @@ static int sleep_for_a_millisecond(cel_ctx *ctx, void *unused)
 }
 
 #if !defined(CEL__ASAN) /* in that build, UBSan reports the NULL pointer first */
-static void wait_in_inline_job(void *unused)
+static void report_crash(int signal_number)
+{
+        static const char text[] = "own crash handler";
+
+        _exit(write(STDERR_FILENO, text, strlen(text)) < 0 ? 0 : signal_number);
+}
+
+static void wait_in_inline_job(void *crash_handler)
 {
         jobs j = {{.name = "quick", .kind = CEL_EXECUTOR_INLINE}, {{.run = sleep_for_a_millisecond}}};
 
-        (void)unused;
+        signal(SIGSEGV, *(sighandler_t *)crash_handler);
         cel_main(run_jobs, &j);
 }
 
@@ -160,9 +169,17 @@ TEST(an_inline_job_that_waits_aborts_with_the_remedy)
 {
         char text[8192];
 
-        death_of(wait_in_inline_job, NULL, text, sizeof(text));
+        death_of(wait_in_inline_job, &(sighandler_t){SIG_DFL}, text, sizeof(text));
         CHECK(strstr(text, "inline executor \"quick\""));
         CHECK(strstr(text, "CEL_EXECUTOR_GREEN"));
+}
+
+TEST(the_fault_of_an_inline_job_reaches_the_crash_handler_of_the_program)
+{
+        char text[8192];
+
+        death_of(wait_in_inline_job, &(sighandler_t){report_crash}, text, sizeof(text));
+        CHECK(strstr(text, "own crash handler"));
 }
 #endif
 

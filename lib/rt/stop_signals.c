@@ -8,6 +8,7 @@
  * the child's work. So a child obeys only its parent's SIGTERM. */
 #include "rt/stop_signals.h"
 
+#include <pthread.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -71,13 +72,36 @@ static void on_signal(uv_signal_t *handle, int signal_number)
         cel_stop(handle->data);
 }
 
+/* Without the parent's handles, the child's first libuv handle replaces the filter. Until then, the handlers stay as they are. */
+static void stop_inherited_handles(void)
+{
+        cel__stop_signals *inherited = atomic_exchange(&main_signals, NULL);
+        struct sigaction action;
+        sigset_t all, mask;
+
+        if (!inherited)
+                return;
+        sigfillset(&all);
+        pthread_sigmask(SIG_BLOCK, &all, &mask);
+        for (int i = 0; i < CEL__STOP_SIGNALS; i++) {
+                sigaction(signal_numbers[i], NULL, &action);
+                uv_signal_stop(&inherited->handles[i]);
+                sigaction(signal_numbers[i], &action, NULL);
+        }
+        pthread_sigmask(SIG_SETMASK, &mask, NULL);
+}
+
+/* A loop exists already, so libuv's own fork handler runs first, and gives the child a new signal lock. */
+static void register_fork_handler(void)
+{
+        pthread_atfork(NULL, NULL, stop_inherited_handles);
+}
+
 void cel__stop_signals_open(cel__stop_signals *signals, cel_runtime *runtime)
 {
-        cel__stop_signals *previous = atomic_exchange(&main_signals, signals);
-        bool is_inherited = previous && atomic_load(&main_pid) != getpid();
+        static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-        for (int i = 0; is_inherited && i < CEL__STOP_SIGNALS; i++)
-                uv_signal_stop(&previous->handles[i]);
+        pthread_once(&once, register_fork_handler);
         atomic_store(&main_pid, getpid());
         for (int i = 0; i < CEL__STOP_SIGNALS; i++) {
                 uv_signal_init(&cel__runtime_loop(runtime)->uv, &signals->handles[i]);
@@ -85,6 +109,7 @@ void cel__stop_signals_open(cel__stop_signals *signals, cel_runtime *runtime)
                 uv_signal_start(&signals->handles[i], on_signal, signal_numbers[i]);
                 install_filter(signal_numbers[i]);
         }
+        atomic_store(&main_signals, signals);
 }
 
 void cel__stop_signals_close(cel__stop_signals *signals)

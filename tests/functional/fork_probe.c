@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <uv.h>
 
 enum { SURVIVED = 10, STOPPED = 11 };
 
@@ -42,6 +43,27 @@ static int wait_with_watch(cel_ctx *ctx, void *unused)
         return cel_signal_wait(ctx, watch) == SIGTERM ? STOPPED : EXIT_FAILURE;
 }
 
+static void exit_as_stopped(uv_signal_t *handle, int signal_number)
+{
+        (void)handle;
+        (void)signal_number;
+        _exit(STOPPED);
+}
+
+static int wait_with_libuv(void)
+{
+        uv_signal_t handle;
+        uv_loop_t loop;
+
+        if (uv_loop_init(&loop) < 0 || uv_signal_init(&loop, &handle) < 0 ||
+            uv_signal_start(&handle, exit_as_stopped, SIGTERM) < 0)
+                return EXIT_FAILURE;
+        close(ready[1]);
+        wait_for_close(signalled[0]);
+        uv_run(&loop, UV_RUN_NOWAIT);
+        return SURVIVED;
+}
+
 static int run_child(void)
 {
         cel_runtime *runtime;
@@ -49,6 +71,8 @@ static int run_child(void)
         close(signalled[1]);
         if (strcmp(child_kind, "own-main") == 0)
                 return cel_main(wait_for_stop, NULL);
+        if (strcmp(child_kind, "own-libuv") == 0)
+                return wait_with_libuv();
         if (strcmp(child_kind, "own-watch") == 0)
                 return cel_runtime_new(NULL, &runtime) < 0
                                ? EXIT_FAILURE

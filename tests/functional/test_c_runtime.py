@@ -122,6 +122,8 @@ def build_and_run(folder, source, *compiler):
     ('inherited-watch', 'parent', 'SIGTERM', 'terminated'),
     ('inherited-watch', 'sibling', 'SIGTERM', 'survived'),
     ('own-watch', 'parent', 'SIGTERM', 'stopped'),
+    ('own-libuv', 'parent', 'SIGTERM', 'stopped'),
+    ('own-libuv', 'sibling', 'SIGTERM', 'stopped'),
     ('own-main', 'parent', 'SIGTERM', 'stopped'),
     ('own-main', 'sibling', 'SIGINT', 'stopped'),
     ('plain', 'sibling', 'SIGTERM', 'survived'),
