@@ -24,6 +24,11 @@ class Redacting(logging.Formatter):
         return super().formatException(info).replace(KEY, '[removed]')
 
 
+class Delegating(logging.Formatter):
+    def format(self, record):
+        return Redacting().format(record)
+
+
 def raise_key_error(*unused):
     raise KeyError('unprintable')
 
@@ -69,7 +74,7 @@ async def test_a_workers_traceback_has_the_url_without_its_password(handler):
     assert f'OSError: {TEXT.replace(PASSWORD, "***")}\n' in handler.stream.getvalue()
 
 
-@pytest.mark.parametrize('place', ['root', 'package', 'instance', 'buffer'])
+@pytest.mark.parametrize('place', ['root', 'package', 'instance', 'delegate', 'buffer'])
 @in_a_loop
 async def test_the_mask_does_not_bypass_the_programs_formatter(handler, monkeypatch, place):
     handler.setFormatter(Redacting())
@@ -80,6 +85,8 @@ async def test_the_mask_does_not_bypass_the_programs_formatter(handler, monkeypa
         elif place == 'instance':
             handler.setFormatter(logging.Formatter())
             handler.formatter.formatException = Redacting().formatException
+        elif place == 'delegate':
+            handler.setFormatter(Delegating())
         elif place == 'buffer':
             LOG.handlers = [logging.handlers.MemoryHandler(1, target=handler)]
         await run_failing_job(RuntimeError('no booking'), OSError(TEXT))
