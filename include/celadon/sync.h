@@ -62,9 +62,11 @@ typedef struct cel_lock_scope {
 
 static inline cel_lock_scope cel_lock_enter(cel_ctx *ctx, cel_mutex *mutex, int *ret_result)
 {
-        *ret_result = cel_mutex_lock(ctx, mutex);
-        cel_lock_scope scope = {ctx, *ret_result < 0 ? NULL : mutex};
+        cel_lock_scope scope = {ctx, mutex};
 
+        *ret_result = cel_mutex_lock(ctx, mutex);
+        if (*ret_result < 0)
+                scope.mutex = NULL;
         return scope;
 }
 
