@@ -148,9 +148,9 @@ def test_requests_keep_their_headers(released, current):
     assert not sorted(released.headers - current.headers)
 
 
-@pytest.mark.parametrize('name', ['0.11/publish', '0.11/worker_options'])
+@pytest.mark.parametrize('name', ['0.11/publish', '0.11/worker_options', '0.13/service'])
 def test_released_python_programs_print_the_same(bus, name):
-    """0.11 wrote the .out files, and 0.12 prints the same."""
+    """The release in a folder's name wrote that folder's .out files."""
     path = ROOT / 'tests/released' / f'{name}.py'
     done = subprocess.run([*PYTHON, path, bus.url()], env=driver_environment(), stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True)
     assert done.stdout == path.with_suffix('.out').read_text()
