@@ -29,6 +29,17 @@ class Delegating(logging.Formatter):
         return Redacting().format(record)
 
 
+class Colouring(logging.Formatter):
+    def format(self, record):
+        return f'\x1b[31m{super().format(record)}\x1b[0m'
+
+
+class Dropping(logging.Formatter):
+    def format(self, record):
+        record.exc_info = None
+        return super().format(record)
+
+
 def raise_key_error(*unused):
     raise KeyError('unprintable')
 
@@ -68,8 +79,10 @@ def filter_record_of(error, has_frames=True):
     return record
 
 
+@pytest.mark.parametrize('formatter', [None, Colouring()], ids=['default', 'colouring'])
 @in_a_loop
-async def test_a_workers_traceback_has_the_url_without_its_password(handler):
+async def test_a_workers_traceback_has_the_url_without_its_password(handler, formatter):
+    handler.setFormatter(formatter)
     await run_failing_job(RuntimeError('no booking'), OSError(TEXT))
     assert f'OSError: {TEXT.replace(PASSWORD, "***")}\n' in handler.stream.getvalue()
 
@@ -104,6 +117,19 @@ async def test_the_mask_does_not_bypass_a_filter_that_removes_the_exception(hand
     monkeypatch.setattr(owner, 'filters', [*owner.filters, remove_exception])
     await run_failing_job(RuntimeError('no booking'), OSError(TEXT))
     assert 'no booking' in handler.stream.getvalue() and KEY not in handler.stream.getvalue()
+
+
+@in_a_loop
+async def test_the_mask_does_not_bypass_a_formatter_that_drops_the_exception(handler):
+    handler.setFormatter(Dropping())
+    await run_failing_job(RuntimeError('no booking'), OSError(TEXT))
+    assert 'no booking' in handler.stream.getvalue() and KEY not in handler.stream.getvalue()
+
+
+def test_an_error_in_the_programs_formatter_does_not_leave_the_filter(handler, monkeypatch):
+    handler.setFormatter(logging.Formatter())
+    monkeypatch.setattr(handler.formatter, 'format', raise_key_error)
+    assert filter_record_of(OSError(TEXT)).exc_text is None
 
 
 @in_a_loop
