@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 from oracle import notification
-from parts import CCaller, CServer, Outcome, Publisher, PythonServer, bridge_config, declared, listening, route, run_program
+from parts import CCaller, CServer, Outcome, Publisher, PythonServer, bridge_config, declared, listening, releases, route, run_program
 from test_transport_options import end
 
 KOLLA = {'rabbit_quorum_queue': 'true'}
@@ -76,8 +76,8 @@ def test_fanout_casts_reach_a_server_that_starts_after_casts_without_one(bus, ca
 def test_a_transient_exchange_comes_back_with_the_broker(restartable_broker, api, start_bridge):
     """Its service may take longer to come back; what it sends then has its way already."""
     bus = restartable_broker.vhost()
-    if not bus.takes_transient_queues:
-        pytest.skip('services have durable exchanges on this broker')
+    if restartable_broker.version == releases.NEWEST:
+        pytest.skip('this RabbitMQ keeps transient exchanges')
     bridge = start_bridge(bridge_config(bus.url(), route(api.url))).ready()
     bus.publish(notification(1))
     api.requests.wait_for(1)

@@ -10,11 +10,11 @@ import amqp
 import yaml
 
 from .rabbitmq import Vhost, connect
-from .releases import NEWEST
+from .releases import NEWEST, NEWEST_PERMITS_TRANSIENT_QUEUES
 
 
 def _declare(channel: amqp.Channel, exchange: str, queues: Iterable[str]) -> None:
-    durable = channel.connection.server_properties['version'].startswith(NEWEST)  # which takes no others
+    durable = channel.connection.server_properties['version'].startswith(NEWEST) and not NEWEST_PERMITS_TRANSIENT_QUEUES
     channel.exchange_declare(exchange, 'topic', durable=durable, auto_delete=False)
     for queue in queues:
         channel.queue_declare(queue, durable=durable, auto_delete=False)
