@@ -174,10 +174,15 @@ class Sequence(contextlib.ExitStack):
         for found, expected in zip(self.queue.by_priority(ids), self.queue.by_priority(candidates)):
             require_equal(what, found, expected[:len(found)])
 
-    def may_miss(self, result):
-        """An arrival with a priority can take the position of an old dead letter. The command must then warn."""
+    def may_miss(self, result, is_mixed=False):
+        """An arrival can take the position of an old dead letter, by its priority or in a mixed queue. The command must then warn."""
         has_warned = 'may have arrived after' in result.errors or 'may have hidden' in result.errors
-        return has_warned and result.arrived > 0 and len(self.queue.priorities) > 1
+        return has_warned and result.arrived > 0 and (is_mixed or len(self.queue.priorities) > 1)
+
+    def may_mix_arrivals(self, result, conditions):
+        """A pass that republishes puts arrivals between the old dead letters, and the next pass replays that order. The command must then warn."""
+        has_several_passes = 'SCAN_PASS_MS' in conditions.environment
+        return has_several_passes and self.kind == 'republished' and result.arrived > 0 and ORDER_WARNING in result.errors
 
     def take_replayed(self):
         return self.queue.take(self.queue.source, self.queue.count(self.queue.source))
@@ -214,7 +219,9 @@ class Sequence(contextlib.ExitStack):
             require_equal('printed', sorted(printed), sorted(ids))
         if verb in ('show', 'export'):
             assert [line.get('message', line)['body'] for line in result.lines] == [self.queue.letters[name].body for name in ids]
-        self.require_first(verb, ids, self.select(self.queue.ids, selection))
+        selected, is_mixed = self.select(self.queue.ids, selection), self.may_mix_arrivals(result, conditions)
+        assert Counter(ids) <= Counter(selected), f'repeated or not selected: {Counter(ids) - Counter(selected)}'
+        self.require_first(verb, [name for name in ids if name in old or not is_mixed], selected)
 
         has_cause = {'no_space': 'TMPDIR' in conditions.environment, 'late': 'SCAN_PASS_MS' in conditions.environment,
                      'returned': self.kind == 'republished' and result.arrived > 0}
@@ -222,7 +229,7 @@ class Sequence(contextlib.ExitStack):
             assert has_cause[totals['end']] and result.status != 0
         elif not result.was_hit:
             assert result.status == int(verb == 'show' and not ids)
-            assert len(ids) == limit or set(old) <= set(ids) or self.may_miss(result), f'missed: {set(old) - set(ids)}'
+            assert len(ids) == limit or set(old) <= set(ids) or self.may_miss(result, is_mixed), f'missed: {set(old) - set(ids)}'
         assert not limit or len(ids) <= limit
         if verb in ('replay', 'purge'):
             self.remove(ids)
