@@ -54,7 +54,8 @@ def test_it_has_what_make_install_puts_beside_the_library(unpacked, tmp_path):
     def files(root):
         return {file.relative_to(root) for folder in ('bin', 'lib/systemd', 'lib/sysusers.d', 'share') for file in (root / folder).rglob('*')}
 
-    assert files(users.parents[1]) <= files(pathlib.Path(unpacked))
+    for_the_library = {pathlib.Path('share/celadon/celadon-gdb.py')}  # the archive's programs have no symbols
+    assert files(users.parents[1]) - files(pathlib.Path(unpacked)) == for_the_library
 
 
 def test_the_programs_are_hardened(unpacked):
