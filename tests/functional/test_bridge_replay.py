@@ -166,7 +166,7 @@ def test_letters_of_any_size_are_replayed_in_little_memory(bus, bury):
     with running.stdout as output:
         most = 0
         while not process.wait_readable(output, 0.02):  # until it tells its totals
-            most = process.rss_bytes(running.pid, at_most=True)
+            most = process.rss_bytes(running.pid, at_most=True) or most
         told = json.loads(output.read().splitlines()[-1])
     assert running.wait() == 0 and told['replayed'] == 150
     assert 64 * 2**20 < most < 110 * 2**20, f'{most / 2**20:.1f} MiB'
@@ -214,7 +214,7 @@ def test_kill_9_in_the_middle_loses_nothing(bus, api, bury, note):
     bridge = bury(200)
     for _ in range(5):
         with bus.publishes() as wait_for:
-            replaying = start(bridge, '--rate', '200/s')
+            replaying = start(bridge, '--rate', '200/s', '--limit', '30')  # or else a late kill leaves nothing for the next rounds
             for _ in range(7):
                 wait_for('celadon')
         replaying.kill()
