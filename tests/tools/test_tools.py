@@ -442,6 +442,7 @@ def guide(tree):
     tree.write('bridge/verdict/verdicts.def', VERDICTS)
     tree.write('docs/c-library/tutorial.md', GUIDE)
     tree.write('docs/c-library/runtime.md', '')
+    tree.write('docs/c-library/host-agent.md', '')
     tree.write('docs/openstack/migrating-from-eventlet.md', '')
     tree.write('include/celadon/run.h', 'int cel_run(void);\n')
     tree.write('examples/programming/01_one.c', '#include <x.h>\n\nint main(void)\n{\n        return cel_run();\n}\n')
