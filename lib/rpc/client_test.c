@@ -272,7 +272,7 @@ TEST_BOTH(what_the_bus_refuses_while_it_settles_is_sent_again_unless_that_is_unw
         w.bus.settling = true;
         fixture_actor *caster = fixture_act(&w.f, kind, "caster", cast, &w);
         CHECK_WAITS(caster);
-        advance_in_steps(&w, 440); /* as long as three pauses may be, by chance */
+        advance_in_steps(&w, 450); /* the three longest pauses, each rounded up to a step */
         CHECK_DONE(caster, 0);
         CHECK_INT(w.bus.published_n, 5);
         w.bus.outcomes[5] = CEL_ENACK;
