@@ -64,6 +64,7 @@ typedef struct transport {
         bool mailed;
         cel__timer alarm;
         int64_t alarm_ms; /* STORE_NEVER: it is not set */
+        cel__driver_settings settings;
 } transport;
 
 typedef struct consumer {
@@ -350,17 +351,28 @@ static void on_mail(cel__mail *mail)
 
 /* --- Opening ---------------------------------------------------------------------------------- */
 
+/* Leaves *prefetch unchanged if the URL has no prefetch count. */
+static int read_options(const cel__url *url, int64_t *prefetch, char *why, size_t why_bytes)
+{
+        static const char *const known[] = {"rabbit_qos_prefetch_count", NULL};
+        int r = cel__url_check_options(url, known, why, why_bytes);
+
+        return r < 0 ? r
+                     : cel__url_get_int(url, "rabbit_qos_prefetch_count", 0, UINT16_MAX, prefetch, why,
+                                        why_bytes);
+}
+
 static int memory_check(const cel__url *url, char *why, size_t why_bytes)
 {
         const cel__url_host *host = &url->hosts[0];
-        static const char *const options[] = {NULL};
+        int64_t prefetch = 0;
 
         if (url->hosts_n > 1 || host->port != 0 || host->user || host->password ||
             (url->virtual_host && *url->virtual_host)) {
                 snprintf(why, why_bytes, "a memory:// URL must have only a name, as in memory://test");
                 return CEL_EINVAL;
         }
-        return cel__url_check_options(url, options, why, why_bytes);
+        return read_options(url, &prefetch, why, why_bytes);
 }
 
 /* In a fork's child, whoever used the buses is gone. */
@@ -407,14 +419,21 @@ static int memory_open(cel_ctx *ctx, cel__url *url, void **ret_bus)
         const char *name = url->hosts_n > 0 ? url->hosts[0].name : "";
         cel_clock *clock = cel__runtime_clock(ctx->loop->runtime);
         cel_auto_free transport *t = malloc(sizeof(*t));
+        int64_t prefetch = 0;
+        char why[512];
 
         if (!t)
                 return cel_fail(ctx, CEL_ENOMEM, "out of memory");
+        int r = read_options(url, &prefetch, why, sizeof(why));
+        if (r < 0)
+                return cel_fail(ctx, r, "transport URL: %s", why);
         *t = (transport){.refs = 1,
                          .loop = ctx->loop,
                          .deferred.run = on_deferred,
                          .mail.deliver = on_mail,
-                         .alarm_ms = STORE_NEVER};
+                         .alarm_ms = STORE_NEVER,
+                         .settings = cel__driver_default_settings};
+        t->settings.prefetch = (unsigned)prefetch;
         cel__list_init(&t->arrived);
         cel__list_init(&t->deferred.node);
         cel__timer_init(&t->alarm, on_alarm);
@@ -431,6 +450,11 @@ static int memory_open(cel_ctx *ctx, cel__url *url, void **ret_bus)
                               : cel_fail(ctx, CEL_ENOMEM, "out of memory");
         *ret_bus = CEL_TAKE(t);
         return 0;
+}
+
+static const cel__driver_settings *memory_settings(void *bus)
+{
+        return &((transport *)bus)->settings;
 }
 
 static int memory_ready(cel_ctx *ctx, void *bus)
@@ -589,6 +613,8 @@ static int declare_for_consumer(cel_ctx *ctx, transport *t, const cel_queue *que
 /* All queues are consumed, or none. */
 static int consume_all_locked(memory_bus *b, subscription *s, const cel__subscription_options *options)
 {
+        unsigned prefetch = s->transport->settings.prefetch ? s->transport->settings.prefetch
+                                                            : options->prefetch;
         int r = 0;
 
         for (unsigned i = 0; i < options->queues_n && r >= 0; i++) {
@@ -599,8 +625,8 @@ static int consume_all_locked(memory_bus *b, subscription *s, const cel__subscri
                 *c = (consumer){.subscription = s, .id = ++b->consumer_id};
                 snprintf(c->queue_name, sizeof(c->queue_name), "%s", options->queues[i].name);
                 cel__list_append(cel__table_at(b->consumers, (uint64_t)c->id), &c->node);
-                r = store_consume(&b->store, c->queue_name, c->id,
-                                  options->prefetch ? options->prefetch : INT32_MAX, &c->queue);
+                r = store_consume(&b->store, c->queue_name, c->id, prefetch ? prefetch : INT32_MAX,
+                                  &c->queue);
         }
         b->store.db.failed |= r < 0; /* this undoes the transaction */
         return r;
@@ -708,6 +734,7 @@ const cel__driver cel__memory_driver = {
         .scheme = "memory",
         .check = memory_check,
         .open = memory_open,
+        .settings = memory_settings,
         .ready = memory_ready,
         .close = memory_close,
         .free = memory_free,

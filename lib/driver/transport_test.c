@@ -23,6 +23,8 @@ TEST(a_url_that_can_be_opened_has_nothing_wrong)
                   "untouched");
         check_why("bus:///tmp/x.db?synchronous=full", 0, "untouched");
         check_why("bus://", 0, "untouched");
+        check_why("bus://?rabbit_qos_prefetch_count=65535", 0, "untouched");
+        check_why("memory://test?rabbit_qos_prefetch_count=0", 0, "untouched");
         check_why("RABBIT+x://h/?rabbit_login_method=PLAIN", 0, "untouched");
 }
 
@@ -36,6 +38,10 @@ TEST(a_url_that_cannot_be_opened_says_why)
         check_why("bus:///x.db?sinchronous=full", CEL_EINVAL,
                   "unknown option \"sinchronous\"; did you mean \"synchronous\"?");
         check_why("bus:///x.db?synchronous=of", CEL_EINVAL, "synchronous \"of\" is not one of normal, full");
+        check_why("bus:///x.db?rabbit_qos_prefetch_count=65536", CEL_EINVAL,
+                  "option rabbit_qos_prefetch_count: \"65536\" is not a number from 0 to 65535");
+        check_why("memory://test?rabbit_qos_prefetch_count=-1", CEL_EINVAL,
+                  "option rabbit_qos_prefetch_count: \"-1\" is not a number from 0 to 65535");
         check_why(NULL, CEL_EINVAL,
                   "it is empty; specify a URL such as rabbit://user:password@host:5672/vhost");
         check_why("localhost", CEL_EINVAL, "no scheme, such as \"rabbit://\", at the beginning");

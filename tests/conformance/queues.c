@@ -5,6 +5,7 @@
 
 #include "driver/driver.h"
 
+#include <stdio.h>
 #include <string.h>
 
 /* --- Order and settling ----------------------------------------------------------------------- */
@@ -493,4 +494,27 @@ CASE(a_successor_does_not_overtake_the_unsettled_message_of_a_closed_consumer)
         expect_texts(&successor, queue, (const char *const[]){"unsettled", "later", NULL});
         cel_delivery_settle(unsettled, CEL_SETTLE_REQUEUE);
         cel_transport_close(s->ctx, successor.bus);
+}
+
+CASE(the_prefetch_count_of_the_url_overrides_that_of_a_consumer)
+{
+        const char *queue = declare_queue(s, (cel_queue){0});
+        suite other = *s;
+        char url[1024];
+
+        snprintf(url, sizeof(url), "%s%srabbit_qos_prefetch_count=3", s->url,
+                 strchr(s->url, '?') ? "&" : "?");
+        EXPECT_CODE(cel_transport_open(s->ctx, url, &other.bus), 0);
+        for (int i = 0; i < 5; i++)
+                send_to(s, queue, "a");
+        cel_consumer *consumer = consume(&other, queue, 1);
+        cel_delivery *deliveries[3];
+
+        for (int i = 0; i < 3; i++)
+                deliveries[i] = receive(&other, consumer, "a");
+        await_messages(s, queue, 2);
+        stop(&other, consumer);
+        for (int i = 0; i < 3; i++)
+                cel_delivery_settle(deliveries[i], CEL_SETTLE_REQUEUE);
+        cel_transport_close(s->ctx, other.bus);
 }
