@@ -178,3 +178,11 @@ def test_only_the_lines_about_a_validly_traced_event_end_their_fields_with_the_t
     expected = [' id=traced {}$', ' id=rejected {}$', ' status=404 .* {}: ', ' key=traced {}$', ' key=cloudevent {}$', 'route=reader {} HTTP 422',
                 ' key=rejected queue=celadon.dead.reader {}: HTTP 422']
     assert [sum(bool(re.search(form.format(f'trace_id={trace_id}'), line)) for line in lines) for form in expected] == [1] * len(lines)
+
+
+def test_an_unreachable_broker_logs_the_first_requests_and_counts_the_others(ask):
+    bridge, client = ask(f'rabbit://127.0.0.1:{process.free_port()}/')
+    assert {client.code('/orders') for _ in range(100)} == {(503, 'away')}
+    assert bridge.drain() == 0
+    suppressed = sum(int(line.text.removeprefix('id=BRIDGE-REQUEST-OUTAGE suppressed=')) for line in bridge.lines('BRIDGE-LOG-SUPPRESSED'))
+    assert 20 <= len(bridge.lines('BRIDGE-REQUEST')) == 100 - suppressed < 50

@@ -129,10 +129,13 @@ class Site(contextlib.ExitStack):
     def count_lines(self, *texts):
         return sum(any(text in line for text in texts) for line in self.worker.log.items())
 
-    def wait_for_backoffs(self, seconds):
-        """Wait until each handler has begun a backoff of this length."""
-        retry = re.compile(f'WORKER-RETRY .*attempt {[1, 2, 4, 8, 16, 30].index(seconds) + 1} of event|retried in {seconds} s')  # or as in 0.8
-        poll(lambda: sum(bool(retry.search(line)) for line in self.worker.log.items()) >= CONCURRENCY, 'the backoffs', PATIENCE_S + seconds)
+    def wait_for_first_backoffs(self):
+        retry = re.compile('WORKER-RETRY .*attempt 1 of event|retried in 1 s')  # or as in 0.8
+        poll(lambda: sum(bool(retry.search(line)) for line in self.worker.log.items()) >= CONCURRENCY, 'the backoffs')
+
+    def wait_for_longest_backoffs(self):
+        """The sixth failure begins a backoff of 30 s. The log has only the first 20 failures of a minute."""
+        poll(lambda: sum(count >= 6 for count in self.count_requests().values()) >= CONCURRENCY, 'the sixth attempts', PATIENCE_S + 30)
 
     def take_dead_letters(self, count):
         return sorted(payload_of(message)['instance_id'] for message in self.bus.take(DEAD, count))
@@ -187,7 +190,7 @@ def test_an_outage_of_a_minute_and_hanging_handlers_lose_nothing_and_a_stop_ends
         poll(lambda site=site: site.count_lines('timeout of 20 s', 'deadline of 20000 ms') >= CONCURRENCY, 'the deadlines', PATIENCE_S + 20)
         site.repair_api()
     for site in stopped:
-        site.wait_for_backoffs(30)
+        site.wait_for_longest_backoffs()
         site.stop(seconds=25)
         requeued = site.bus.take(POOL, len(site.published))
         assert {payload_of(message)['instance_id'] for message in requeued} == site.published
@@ -313,7 +316,7 @@ def test_sigterm_leaves_the_backlog_and_repeats_no_finished_event(site):
     site.api.behave(faults.answer_with(503))
     site.start()
     site.publish(100)
-    site.wait_for_backoffs(1)
+    site.wait_for_first_backoffs()
     site.stop()
     in_the_outage = site.count_requests()
     assert len(in_the_outage) == CONCURRENCY
@@ -398,7 +401,7 @@ def test_failing_events_that_do_not_return_after_a_lost_connection_free_their_ha
     site.start()
     site.bus.set_policy(POOL, f'^{POOL}$', {'delivery-limit': 1, 'dead-letter-exchange': '', 'dead-letter-routing-key': DEAD})
     site.publish(CONCURRENCY, rejected_with=503)
-    site.wait_for_backoffs(1)
+    site.wait_for_first_backoffs()
     site.bus.close_connections()
     poll(lambda: site.count_lines('the connection is up again') and site.bus.queue(POOL).unacked == CONCURRENCY, 'the redeliveries')
     site.bus.close_connections()
