@@ -248,7 +248,7 @@ static json_t *verb_to_json(const cli_verb *verb)
                 json_array_append_new(examples,
                                       json_pack("{s:s, s:s}", "what", e->what, "command", e->command));
         for (const cli_verb *const *v = verb->verbs; v && *v; v++)
-                if (!(*v)->hidden)
+                if (cli_is_documented_below(verb, *v))
                         json_array_append_new(verbs, verb_to_json(*v));
         return json_pack("{s:s, s:s, s:s, s:s*, s:b, s:o, s:o, s:o, s:o, s:o}", "name", verb->name, "summary",
                          verb->summary, "about", verb->about, "no_json", verb->no_json, "runs",
@@ -279,7 +279,7 @@ static void print_all(const cli_verb *verb, bool all)
 {
         cli_print_help(stdout, verb);
         for (const cli_verb *const *v = verb->verbs; all && v && *v; v++) {
-                if ((*v)->hidden)
+                if (!cli_is_documented_below(verb, *v))
                         continue;
                 putchar('\n');
                 print_all(*v, all);

@@ -212,7 +212,7 @@ static int write_pages(const cli_verb *verb, const char *folder)
         int r = write_page(verb, folder);
 
         for (const cli_verb *const *v = verb->verbs; v && *v && r >= 0; v++)
-                if (!(*v)->hidden)
+                if (cli_is_documented_below(verb, *v))
                         r = write_pages(*v, folder);
         return r;
 }

@@ -171,6 +171,9 @@ int cli_run_verb(const cli_verb *verb, int argc, char **argv);
 const cli_verb *cli_find_verb(const cli_verb *verb, const char *name);
 const char *cli_short_name(const cli_verb *verb);
 
+/* Does `child` have its own help below `verb`? A hidden verb has none, and a shortcut has its help below its real parent. */
+bool cli_is_documented_below(const cli_verb *verb, const cli_verb *child);
+
 /* The one that was probably meant; NULL: none comes close. */
 const char *cli_suggest_verb(const cli_verb *verb, const char *name);
 
