@@ -95,7 +95,7 @@ async def _serve(
         if stop.is_requested:
             return
         try:
-            await _frameworks.empty_context().run(asyncio.create_task, service.run())
+            await _frameworks.empty_context().run(lambda: asyncio.create_task(service.run()))
         except ValueError as error:  # the library refuses a name or a combination of options
             fail(USAGE, error)
 

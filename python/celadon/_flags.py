@@ -10,7 +10,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NoReturn, Optional
+from typing import Any, NoReturn
 
 from celadon._checks import SHORT_STRING_BYTES_MAX
 from celadon._queue_worker import KEYS_MAX, PAUSE_S_MAX, PREFETCH_MAX, TIMEOUT_S_MAX
@@ -192,8 +192,8 @@ def _read_flag(word: str, rest: Iterator[str]) -> tuple[str, Any]:
     if name not in READERS:
         shown = name if name.startswith('--') else name[:2]  # the rest can be a password
         fail(USAGE, f'unknown flag {quote(shown)}{suggest(name, [*READERS, *SWITCHES])}')
-    text: Optional[str] = attached if equals else next(rest, None)
-    if text is None or not equals and text.startswith('--'):
+    text = attached if equals else next(rest, '--')
+    if not equals and text.startswith('--'):
         fail(USAGE, f'{name} needs a value')
     return name, _read_value(name, READERS[name], text)
 
