@@ -2,6 +2,7 @@
 #include "bridge/event/message.h"
 #include "bridge/request/prepare.h"
 #include "test.h"
+#include "wire/compress.h"
 
 #include <celadon/error.h>
 #include <stdio.h>
@@ -577,6 +578,31 @@ TEST(a_body_is_unpacked_where_the_configuration_takes_the_label_off)
         CHECK_INT(make(&w), 0);
         CHECK(!header(&w, "Content-Encoding"));
         check_body(&w, "{\"a\":1}");
+        world_fini(&w);
+}
+
+TEST(gzip_compresses_a_whole_structured_cloudevent_and_leaves_its_data_unchanged)
+{
+        static const char deflated[] = "\x78\x9c\x4b\x4e\x4c\x7b\x09\x00\x04\x68\x02\x14";
+        char why[BRIDGE_WHY_BYTES];
+        cel__buf event;
+        world w;
+
+        /* A body with an unknown character set has no text, so the CloudEvent gets the compressed bytes. */
+        world_init_plain(&w, "text/plain; charset=unknown", "",
+                         "compression: gzip, cloudevents: {mode: structured, type: t, source: s}");
+        w.raw.content_encoding = "deflate";
+        w.raw.body = deflated;
+        w.raw.body_bytes = sizeof(deflated) - 1;
+        CHECK_INT(make(&w), 0);
+        CHECK_STR(header(&w, "Content-Encoding"), "gzip");
+        cel__buf_init(&event, 4096);
+        CHECK_INT(cel__decompress("gzip", w.http.body, w.http.body_bytes, &event, why, sizeof(why)), 0);
+        json_t *parsed = json_loadb((const char *)cel__buf_head(&event), cel__buf_used(&event), 0, NULL);
+
+        CHECK_STR(json_string_value(json_object_get(parsed, "data_base64")), "eJxLTkx7CQAEaAIU");
+        json_decref(parsed);
+        cel__buf_fini(&event);
         world_fini(&w);
 }
 

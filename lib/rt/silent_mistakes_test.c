@@ -174,6 +174,14 @@ TEST(an_inline_job_that_waits_aborts_with_the_remedy)
         CHECK(strstr(text, "CEL_EXECUTOR_GREEN"));
 }
 
+TEST(an_ignored_sigsegv_is_not_a_crash_handler)
+{
+        char text[8192];
+
+        death_of(wait_in_inline_job, &(sighandler_t){SIG_IGN}, text, sizeof(text));
+        CHECK(strstr(text, "inline executor \"quick\""));
+}
+
 TEST(the_fault_of_an_inline_job_reaches_the_crash_handler_of_the_program)
 {
         char text[8192];

@@ -15,6 +15,42 @@ enum { SURVIVED = 10, STOPPED = 11 };
 static const char *child_kind;
 static int ready[2], signalled[2]; /* pipes, whose end of file is the message */
 
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker chooses these names */
+int __real_uv_signal_stop(uv_signal_t *handle);
+int __wrap_uv_signal_stop(uv_signal_t *handle);
+
+/* The library calls this function in the child, before fork() returns. libuv then briefly restores the signal's default action. */
+int __wrap_uv_signal_stop(uv_signal_t *handle)
+{
+        int signal_number = handle->signum;
+        int r = __real_uv_signal_stop(handle);
+
+        if (strcmp(child_kind, "signalled-in-fork") == 0)
+                raise(signal_number);
+        return r;
+}
+/* NOLINTEND(bugprone-reserved-identifier) */
+
+static void block_only(int signal_number)
+{
+        sigset_t mask;
+
+        sigemptyset(&mask);
+        sigaddset(&mask, signal_number);
+        pthread_sigmask(SIG_SETMASK, &mask, NULL);
+}
+
+static bool blocks_only(int signal_number)
+{
+        sigset_t mask;
+
+        pthread_sigmask(SIG_SETMASK, NULL, &mask);
+        for (int i = 1; i < NSIG; i++)
+                if ((sigismember(&mask, i) == 1) != (i == signal_number))
+                        return false;
+        return true;
+}
+
 static void wait_for_close(int fd)
 {
         char byte;
@@ -69,6 +105,8 @@ static int run_child(void)
         cel_runtime *runtime;
 
         close(signalled[1]);
+        if (strcmp(child_kind, "masked") == 0 && !blocks_only(SIGUSR1))
+                return EXIT_FAILURE;
         if (strcmp(child_kind, "own-main") == 0)
                 return cel_main(wait_for_stop, NULL);
         if (strcmp(child_kind, "own-libuv") == 0)
@@ -101,6 +139,8 @@ static int run(cel_ctx *ctx, void *arg)
         if (strcmp(child_kind, "inherited-watch") == 0 &&
             cel_signal_watch_new(ctx, (const int[]){SIGTERM, 0}, &watch) < 0)
                 return EXIT_FAILURE;
+        if (strcmp(child_kind, "masked") == 0)
+                block_only(SIGUSR1);
         pid_t child = pipe(ready) < 0 || pipe(signalled) < 0 ? -1 : fork();
         if (child <= 0)
                 _exit(child < 0 ? EXIT_FAILURE : run_child());

@@ -132,6 +132,14 @@ def test_the_signal_of_a_forked_child_does_not_reach_its_parent(child, sender, s
     assert run(BUILD / 'tests/fork_probe', child, sender, signal) == [f'child {outcome}, parent survived']
 
 
+def test_a_forked_child_keeps_the_signal_mask_of_its_parent():
+    assert run(BUILD / 'tests/fork_probe', 'masked', 'parent', 'SIGINT') == ['child survived, parent survived']
+
+
+def test_a_signal_during_the_fork_does_not_end_the_child():
+    assert run(BUILD / 'tests/fork_probe', 'signalled-in-fork', 'parent', 'SIGINT') == ['child survived, parent survived']
+
+
 @pytest.mark.long
 def test_a_forked_child_obeys_the_signal_of_its_parents_death(tmp_path):
     assert build_and_run(tmp_path, ORPHAN, 'gcc', '-x', 'c') == ['leaving']
