@@ -318,32 +318,81 @@ def test_run_tests_quick_has_one_build(toy):
     assert '== unit, plain: 2 passed, 0 failed' in result.stdout and '== functional, quick' in result.stdout
 
 
+NEEDS_DEBIAN_13 = """
+import os, pytest
+@pytest.mark.parametrize('case', ['a b'])
+def test_with_debian_13(case):
+    if os.environ.get('CELADON_ONLY_THIS_DEBIAN') or os.environ.get('CELADON_CI'):
+        pytest.skip('Debian trixie takes minutes to set up: `make test-all` runs this test')
+"""
+SHORT_AND_LONG = 'import pytest\ndef test_short(): pass\n@pytest.mark.long\ndef test_long(): pass\n'
+
+
+def test_run_tests_rest_adds_what_make_test_omits_without_a_second_compilation(toy, monkeypatch):
+    def count_passed(*parts, **env):
+        output = toy.run('run-tests', *parts, **env).stdout
+        return {phase: int(n) for phase, n in re.findall(r'^== ((?:unit|functional|tools).*): (\d+) passed, 0 failed', output, re.MULTILINE)}
+
+    for name in 'CELADON_CI', 'CELADON_ONLY_THIS_DEBIAN':
+        monkeypatch.delenv(name, raising=False)
+    toy.write('program.c', 'int main(void) { return 0; }\n')
+    toy.write('meson.build', (toy.root / 'meson.build').read_text() + "test('slow', executable('program', 'program.c'), suite: 'long')\n")
+    toy.write('tests/support/parts/releases.py', TOY_RELEASES)
+    toy.write('tests/functional/test_toy.py', SHORT_AND_LONG + NEEDS_DEBIAN_13)
+    for name in 'weather', 'docs':
+        toy.write(f'tests/tools/test_{name}.py', SHORT_AND_LONG)
+    assert count_passed('unit', 'functional') == {'unit, plain': 2, 'functional, plain': 1, 'tools': 1}
+    built = (toy.root / 'build/program').stat().st_mtime_ns
+    assert count_passed('rest', CELADON_CI='1') == {'unit, plain': 1, 'unit, sanitized': 3, 'unit, threads': 3, 'unit, valgrind': 2,
+                                                    'functional, other Debian': 1, 'functional, long': 1, 'tools': 2, 'tools, long': 1}
+    assert (toy.root / 'build/program').stat().st_mtime_ns == built
+    assert '-Werror' in (toy.root / 'build/compile_commands.json').read_text()
+
+
 @pytest.fixture
 def ci(tree):
-    """A function that runs what CI runs, with these scripts as tools/setup and tools/run-tests."""
+    """A function that runs .ci/run and the Makefile. Its arguments are the scripts for both calls of tools/run-tests, and for tools/setup."""
     shutil.copy(ROOT / 'Makefile', tree.root)
     shutil.copytree(ROOT / '.ci', tree.root / '.ci')
+    tree.write('tools/fresh', '#!/bin/sh\nexport VISIBLE=$1\nshift\nexec "$@"\n')
 
-    def run(setup, run_tests='exit 1'):
+    def run(short, rest, setup=''):
         tree.write('tools/setup', f'#!/bin/sh\n{setup}\n')
-        tree.write('tools/run-tests', f'#!/bin/sh\n{run_tests}\n')
-        return tree.run('../.ci/run')
+        tree.write('tools/run-tests', f'#!/bin/sh\nif [ "$1" = rest ]; then {rest}; else {short}; fi\n')
+        return tree.run('../.ci/run', CELADON_CI='')
 
     return run
 
 
-def test_ci_ends_with_the_count_of_the_tests(ci):
-    result = ci('exit 0', 'echo 3 passed, 0 failed')
-    assert (result.returncode, result.stdout) == (0, '3 passed, 0 failed\n')
-    result = ci('exit 0', 'echo 3 passed, 1 failed; exit 1')
-    assert (result.returncode != 0, result.stdout) == (True, '3 passed, 1 failed\n')
+def test_ci_runs_make_test_with_only_its_packages_and_then_the_rest(ci):
+    script = 'echo "run: $* with $VISIBLE, CI=$CELADON_CI"; echo 1 passed, 0 failed'
+    assert re.findall('run: (.*)', ci(script, script).stdout) == ['unit functional with build,test, CI=', 'rest with build,test,ci, CI=1']
 
 
-@pytest.mark.parametrize('setup, run_tests', [('echo no network >&2; exit 1', ''), ('exit 1', ''), ('exit 0', 'kill -9 $$')])
-def test_ci_counts_one_failure_when_there_is_no_count(ci, setup, run_tests):
-    result = ci(setup, run_tests)
-    assert (result.returncode != 0, last_line(result.stdout)) == (True, '0 passed, 1 failed')
-    assert ('no network' in result.stdout) == ('no network' in setup)
+@pytest.mark.parametrize('short, rest, status, count', [
+    ('echo 3 passed, 0 failed', 'echo 40 passed, 0 failed', 0, '43 passed, 0 failed'),
+    ('echo 3 passed, 2 failed; exit 1', 'echo 40 passed, 0 failed', 1, '43 passed, 2 failed'),
+    ('echo 3 passed, 0 failed', 'echo 40 passed, 5 failed; exit 1', 1, '43 passed, 5 failed'),
+    ('echo 3 passed, 2 failed; exit 1', 'echo 40 passed, 5 failed; exit 1', 1, '43 passed, 7 failed'),
+    ('printf unfinished; kill -9 $$', 'echo 40 passed, 0 failed', 1, '40 passed, 1 failed'),
+    ('echo 3 passed, 0 failed', 'printf unfinished; kill -9 $$', 1, '3 passed, 1 failed'),
+    ('echo 3 passed, 0 failed; exit 1', 'echo 40 passed, 0 failed', 1, '43 passed, 1 failed'),
+    ('echo 3 passed, 0 failed', 'true', 1, '3 passed, 1 failed'),
+])
+def test_ci_ends_with_the_sum_of_both_runs_and_fails_with_either_run(ci, short, rest, status, count):
+    result = ci(short, rest)
+    assert (result.returncode, last_line(result.stdout)) == (status, count)
+    assert re.findall(r'^\d+ passed.*', result.stdout, re.MULTILINE) == [count]
+
+
+def test_ci_repeats_the_failures_of_make_test_at_the_end(ci):
+    output = ci('echo failed: the test; echo 0 passed, 1 failed; exit 1', 'seq 1000; echo 40 passed, 0 failed').stdout
+    assert 'failed: the test' in output.rpartition('1000\n')[2]
+
+
+def test_ci_counts_one_failure_if_the_packages_cannot_be_installed(ci):
+    result = ci('echo 3 passed, 0 failed', 'echo 40 passed, 0 failed', setup='echo no network >&2; exit 1')
+    assert (result.returncode, result.stdout) == (1, 'no network\n0 passed, 1 failed\n')
 
 
 @pytest.fixture
