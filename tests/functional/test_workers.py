@@ -34,14 +34,19 @@ POOL, DEAD = 'inventory-events', 'inventory-events.dead'
 LANGUAGES = ['C', 'Python']
 RELEASED = ['C of 0.8', 'Python of 0.8', 'C of 0.9', 'Python of 0.9', 'C of 0.10', 'Python of 0.10']
 CONCURRENCY, OUTAGE_S = 4, 60
+WORKER_COMMAND = [*PYTHON, '-B', '-m', 'celadon', 'worker']
 
 
 def block_below(heading, page=GUIDE, label=r'\w+'):
     return re.search(rf'^#+ {heading}\n.*?^```{label}\n(.*?)^```', page, re.MULTILINE | re.DOTALL)[1]
 
 
+def python_example_in(folder):
+    return ['env', '-C', folder, *WORKER_COMMAND, 'worker:workers']
+
+
 def command_of(language):
-    return {'C': [built_example('worker')], 'Python': [*PYTHON, ROOT / 'examples/worker.py'],
+    return {'C': [built_example('worker')], 'Python': python_example_in(ROOT / 'examples'),
             'C of 0.10': [BUILD / 'tests/released_worker_0_10'], 'Python of 0.10': [*PYTHON, ROOT / 'tests/released/0.10/worker.py'],
             'C of 0.9': [BUILD / 'tests/released_worker_0_9'], 'Python of 0.9': [*PYTHON, ROOT / 'tests/released/0.9/worker.py'],
             'C of 0.8': [BUILD / 'tests/released_worker'], 'Python of 0.8': [*PYTHON, ROOT / 'tests/released/worker.py']}[language]
@@ -55,7 +60,7 @@ def command_without_request_timeout(language):
     assert changes == 1
     copy.write_text(text)
     if language == 'Python':
-        return [*PYTHON, copy]
+        return python_example_in(copy.parent)
     executable = copy.with_suffix('')
     subprocess.run(['cc', f'-I{ROOT}/include', copy, BUILD / 'libceladon.so.1', f'-Wl,-rpath,{BUILD}', '-ljansson', '-o', executable], check=True)
     return [executable]
@@ -99,7 +104,8 @@ class Site(contextlib.ExitStack):
         self.api.behave(self.serve_inventory)
 
     def start(self, command=None, **variables):
-        variables |= {'TRANSPORT_URL': self.bus.url(amqp_durable_queues='true'), 'API_URL': f'{self.api.url}/servers', 'POOL': POOL}
+        url = self.bus.url(amqp_durable_queues='true')
+        variables |= {'TRANSPORT_URL': url, 'CELADON_URL': url, 'API_URL': f'{self.api.url}/servers', 'POOL': POOL}
         self.worker = self.enter_context(Example(*command or command_of(self.language), env={**driver_environment(), **variables}))
         wait_for_consumers(self.bus, POOL, 1)
 
@@ -499,7 +505,7 @@ def test_the_next_worker_replies_to_a_call_whose_worker_was_killed(site):
 
 @pytest.mark.parametrize('language', LANGUAGES)
 def test_an_example_does_not_start_without_the_name_of_its_pool(language):
-    variables = {**driver_environment(), 'TRANSPORT_URL': 'memory://', 'API_URL': 'http://127.0.0.1:1/servers', 'POOL': ''}
+    variables = {**driver_environment(), 'TRANSPORT_URL': 'memory://', 'CELADON_URL': 'memory://', 'API_URL': 'http://127.0.0.1:1/servers', 'POOL': ''}
     with Example(*command_of(language), env=variables) as worker:
         assert (worker.wait_exit(), 'pool' in worker.log.items()[-1].lower()) == (1, True)
 
@@ -519,7 +525,7 @@ def test_the_commands_of_the_manual_create_a_server(page, tmp_path):
 
     console = block_below('A worker to copy', page, 'console').replace('8080', str(process.free_port())).replace('/tmp/', f'{tmp_path}/')
     export, api, worker, call, reply, notify, printed = (line.removeprefix('$ ') for line in console.splitlines())
-    where = {'cwd': ROOT, 'env': {**driver_environment(), 'PATH': f'{os.path.dirname(program())}:/usr/bin'}}
+    where = {'cwd': ROOT, 'env': {**driver_environment(), 'PYTHONDONTWRITEBYTECODE': '1', 'PATH': f'{os.path.dirname(program())}:/usr/bin'}}
     with open(tmp_path / 'output', 'w') as output, Example(*shell(api), stdout=output, **where):
         with Example(*shell(worker.replace('build/examples/worker', str(built_example('worker')))), **where) as running:
             poll(has_started, 'a reply')
