@@ -20,10 +20,24 @@ import pytest
 from parts import PATIENCE_S, poll, process
 from parts.example import Example, wait_for_consumers
 from parts.python_service import PYTHON, driver_environment
-from test_workers import ROOT, block_below
+from test_workers import ROOT, WORKER_COMMAND, block_below
 
 pytestmark = pytest.mark.long
 PAGE = (ROOT / 'docs/python/frameworks.md').read_text()
+
+
+def read_files(page):
+    """The page's Python blocks that begin with a file's name."""
+    return dict(re.findall(r'^```python\n# (\S+\.py)\n(.*?)^```', page, re.MULTILINE | re.DOTALL))
+
+
+def read_command(module):
+    return [*WORKER_COMMAND, *re.search(rf'^celadon worker ({module}:.*)', PAGE, re.MULTILINE)[1].split()]
+
+
+def query(database, statement):
+    with contextlib.closing(sqlite3.connect(database, timeout=PATIENCE_S)) as connection:
+        return connection.execute(statement).fetchall()
 
 
 # --- Django ------------------------------------------------------------------------------------
@@ -40,17 +54,19 @@ class Project:
                  'urls.py': "import django.urls, shop.views\nurlpatterns = [django.urls.path('orders', shop.views.create_order)]",
                  'shop/__init__.py': '',
                  'shop/models.py': 'from django.db import models\nclass Order(models.Model):\n    booked = models.BooleanField(default=False)',
-                 **dict(re.findall(r'^```python\n# (\S+\.py)\n(.*?)^```', page, re.MULTILINE | re.DOTALL))}
+                 **read_files(page)}
         for name, text in files.items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text)
         self.query('CREATE TABLE shop_order (id INTEGER PRIMARY KEY, booked BOOL)')
-        self._options = {'cwd': folder, 'env': {**driver_environment(), 'DJANGO_SETTINGS_MODULE': 'settings'}}
+        self._options = {'cwd': folder, 'env': {**driver_environment(), 'DJANGO_SETTINGS_MODULE': 'settings', 'CELADON_URL': url}}
         self._port = process.free_port()
 
     def query(self, statement):
-        with contextlib.closing(sqlite3.connect(self._database, timeout=PATIENCE_S)) as connection:
-            return connection.execute(statement).fetchall()
+        return query(self._database, statement)
+
+    def start_command(self):
+        return Example(*read_command('shop.jobs'), **self._options)
 
     def manage(self, command):
         return Example(*PYTHON, '-m', 'django', command, **self._options)
@@ -71,13 +87,25 @@ class Project:
 
 def test_the_django_worker_books_the_orders_of_the_view_and_an_idle_uwsgi_logs_a_lost_connection(bus, tmp_path):
     project = Project(tmp_path, bus.url(), PAGE.replace('timeout=1', f'timeout={PATIENCE_S}'))  # a loaded broker can need more than a second
-    with project.manage('bookings') as worker, project.serving() as uwsgi:
+    with project.start_command() as worker, project.serving() as uwsgi:
         wait_for_consumers(bus, 'orders', 1)
         assert [project.post_order() for _ in range(10)] == [201] * 10
         poll(lambda: project.query('SELECT booked FROM shop_order') == [(1,)] * 10, 'ten booked orders')
         assert worker.stop() == 0
         bus.close_connections()
         uwsgi.log.first(lambda line: 'TRANSPORT-DOWN' in line)
+
+
+@pytest.mark.parametrize('start', [Project.start_command, lambda project: project.manage('bookings')], ids=['the command', 'own program'])
+def test_each_django_recipe_books_an_order(bus, tmp_path, start):
+    project = Project(tmp_path, bus.url())
+    with contextlib.closing(sqlite3.connect(tmp_path / 'shop.db')) as connection, connection:
+        connection.execute('INSERT INTO shop_order VALUES (17, 0)')
+    with start(project) as worker:
+        wait_for_consumers(bus, 'orders', 1)
+        bus.publish('{"order": 17}', exchange='', key='orders')
+        poll(lambda: project.query('SELECT booked FROM shop_order') == [(1,)], 'the booking')
+        assert worker.stop() == 0
 
 
 def test_in_an_outage_the_django_view_fails_after_its_timeout_and_keeps_the_order(tmp_path):
@@ -95,6 +123,48 @@ def test_the_django_unit_test_needs_no_broker(tmp_path, page, result):
     with Project(tmp_path, 'unused', page).manage('test') as tests:
         tests.wait_exit()
         assert re.search(rf'Ran 1 test .*\s+{re.escape(result)}', '\n'.join(tests.log.items()))
+
+
+# --- Flask -------------------------------------------------------------------------------------
+
+STORE = '''
+import os, flask, flask_sqlalchemy
+db = flask_sqlalchemy.SQLAlchemy()
+class Booking(db.Model):
+    id = db.Column(db.Integer, primary_key=True)
+def create_app():
+    app = flask.Flask(__name__)
+    app.config['SQLALCHEMY_DATABASE_URI'] = f'sqlite:///{os.getcwd()}/store.db'
+    db.init_app(app)
+    return app
+'''
+FLASK_COMMAND = [*PYTHON, '-m', *re.search(r'`(flask --app .*?)`', PAGE)[1].split()]
+
+
+def start_flask(bus, folder, command, page=PAGE):
+    files = read_files(page)
+    for name, text in {'store.py': STORE, 'jobs.py': files['jobs.py'], 'commands.py': files['commands.py']}.items():
+        (folder / name).write_text(text)
+    query(folder / 'store.db', 'CREATE TABLE booking (id INTEGER PRIMARY KEY)')
+    return Example(*command, cwd=folder, env={**driver_environment(), 'CELADON_URL': bus.url()})
+
+
+@pytest.mark.parametrize('command', [read_command('jobs'), FLASK_COMMAND], ids=['the command', 'own program'])
+def test_each_flask_recipe_books_every_order(bus, tmp_path, command):
+    with start_flask(bus, tmp_path, command) as worker:
+        wait_for_consumers(bus, 'orders', 1)
+        bus.publish(*(json.dumps({'order': order}) for order in range(50)), exchange='', key='orders')
+        poll(lambda: query(tmp_path / 'store.db', 'SELECT count(*) FROM booking') == [(50,)], 'all bookings')
+        assert worker.stop() == 0
+    assert not [line for line in worker.log.items() if 'WORKER-CONTEXT-SHARED' in line or 'WORKER-RETRY' in line]
+
+
+def test_a_flask_command_without_the_recipe_logs_its_shared_session(bus, tmp_path):
+    page = PAGE.replace('contextvars.Context().run(asyncio.run, main())', 'asyncio.run(main())').replace('worker(handle', 'worker(book')
+    with start_flask(bus, tmp_path, FLASK_COMMAND, page) as worker:
+        wait_for_consumers(bus, 'orders', 1)
+        bus.publish('{"order": 1}', '{"order": 2}', exchange='', key='orders')
+        worker.log.first(lambda line: 'WORKER-CONTEXT-SHARED' in line)
 
 
 # --- Sentry ------------------------------------------------------------------------------------
@@ -143,3 +213,16 @@ def report_failures(sentry, recipe):
 def test_sentry_gets_a_repeated_failure_once_and_with_its_payload(sentry):
     error = report_failures(sentry, block_below('Sentry', PAGE))
     assert error['type'] == 'KeyError' and 'Ada' in error['stacktrace']['frames'][-1]['vars']['event']
+
+
+def test_the_command_reports_a_failure_with_the_sentry_recipe_in_the_handlers_module(sentry, bus, tmp_path):
+    dsn, documents = sentry
+    (tmp_path / 'jobs.py').write_text(block_below('Sentry', PAGE) + "def book(event):\n    raise KeyError('order')\n")
+    variables = {**driver_environment(), 'CELADON_URL': bus.url(), 'SENTRY_DSN': dsn, 'no_proxy': '127.0.0.1'}
+    with Example(*read_command('jobs'), cwd=tmp_path, env=variables) as worker:
+        wait_for_consumers(bus, 'orders', 1)
+        bus.publish('{}', exchange='', key='orders')
+        poll(lambda: any('exception' in document for document in documents), 'the report')
+        report, = (document for document in documents if 'exception' in document)
+        assert report['exception']['values'][0]['type'] == 'KeyError'
+        assert not [line for line in worker.log.items() if 'WORKER-SENTRY-SILENT' in line]

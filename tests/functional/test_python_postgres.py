@@ -19,7 +19,9 @@ from test_workers import ROOT
 
 pytestmark = pytest.mark.long
 BOOK = 'UPDATE accounts SET bookings = bookings + 1'
-DJANGO_HANDLER = re.search(r'^def handle\(event\):\n(?: .*\n)+', (ROOT / 'docs/python/frameworks.md').read_text(), re.MULTILINE)[0]
+FRAMEWORKS = (ROOT / 'docs/python/frameworks.md').read_text()
+DJANGO_HANDLER = re.search(r'^def handle\(event\):\n    django.*\n(?: .*\n)+', FRAMEWORKS, re.MULTILINE)[0]
+ASYNC_REMEDY = re.search(r'must begin with `(.*?)`', FRAMEWORKS)[1]
 
 
 @pytest.fixture(scope='module')
@@ -96,14 +98,21 @@ django.conf.settings.configure(DATABASES={{'default': {database!r}}})
 django.setup()'''
 
 
-@pytest.mark.parametrize('handler, bookings', [('handle', 1), ('lambda event: book(event.payload)', 0)], ids=['as printed', 'without the remedy'])
+@pytest.mark.parametrize('handler, bookings', [('handle', 1), ('book', 0), ('handle_async', 1), ('close_directly', 0)])
 def test_the_django_handler_of_the_guide_recovers_from_a_lost_connection(server, cursor, handler, bookings):
     done = run_program(f'''
 {django_setup(server, CONN_MAX_AGE=None)}
 statements = iter(['SELECT pg_terminate_backend(pg_backend_pid())'])
-def book(payload):
+def book(event):
     django.db.connection.cursor().execute(next(statements, {BOOK!r}))
 {DJANGO_HANDLER}
+from asgiref.sync import sync_to_async
+async def handle_async(event):
+    {ASYNC_REMEDY}
+    await sync_to_async(book)(event)
+async def close_directly(event):
+    django.db.close_old_connections()
+    await sync_to_async(book)(event)
 async def main():
     async with celadon.aio.connect('memory://') as bus, bus.worker({handler}, queue='orders', concurrency=1) as worker:
         await bus.publish('orders', 17)

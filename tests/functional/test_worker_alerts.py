@@ -8,7 +8,7 @@ import pytest
 from parts import PATIENCE_S, RabbitMQ, poll, process
 from test_bridge_monitoring import ROOT, check_rules
 
-GUIDE = (ROOT / 'docs/guides/workers.md').read_text()
+REFERENCE = (ROOT / 'docs/reference/workers.md').read_text()
 ALERTS = {'WorkerBacklog': ['orders'], 'WorkerEventsFailing': ['orders.retry', 'orders.dead']}
 QUEUES = 'orders', 'orders.retry', 'orders.dead', 'other-orders.dead'
 
@@ -19,7 +19,7 @@ def scrape_with_unacknowledged_events(broker, bus):
     broker.evaluate('application:load(rabbitmq_prometheus)')
     broker.evaluate(f'application:set_env(rabbitmq_prometheus, tcp_config, [{{port, {port}}}, {{ip, "127.0.0.1"}}])')
     broker.enable_plugin('rabbitmq_prometheus')
-    path = re.search(r'`(/metrics/.*?)`', GUIDE)[1]
+    path = re.search(r'`(/metrics/.*?)`', REFERENCE)[1]
 
     def scrape():
         with urllib.request.urlopen(f'http://127.0.0.1:{port}{path}', timeout=PATIENCE_S) as response:
@@ -50,7 +50,7 @@ def test_the_alerts_count_unacknowledged_events_and_ignore_a_short_wait(tmp_path
         return {'interval': '1m', 'input_series': series, 'alert_rule_test': checks}
 
     rules = tmp_path / 'rules.yaml'
-    rules.write_text(re.search(r'^```yaml\n(.*?)^```', GUIDE, re.MULTILINE | re.DOTALL)[1])
+    rules.write_text(re.search(r'^```yaml\n(.*?)^```', REFERENCE, re.MULTILINE | re.DOTALL)[1])
     check_rules(tmp_path, [rules], '1m', [case(True, leader='V+0x20'),
                                           case(True, old_leader='V+0x10 stale', new_leader='_x10 V+0x10'),
                                           case(False, leader='V+0x9 0 V+0x9')])
