@@ -207,7 +207,7 @@ def check_none(text, _, __):
     if not lines and not DRAWING.search(text):
         return 'nothing can be tried here: name the language behind the ```'
     for line in lines:
-        verb = ()
+        verb = ('bridge',) if line.split()[1] in ('dead-letters', 'replay') else ()  # the two shortcuts
         for word in re.match(r'celadon((?: [a-z][a-z-]*(?= |$))*)', line)[1].split():
             if verb + (word,) not in known:
                 return f'`{line}`: there is no verb {word}; `celadon help` lists them'
@@ -280,6 +280,7 @@ def test_what_the_documentation_shows_works(page, language, note, text, tmp_path
     ('c', 'r = cel_sleep_ms(10);\n', 'too few arguments'),
     ('c', '\nint main(void)\n{\n        return cel_main(NULL, NULL);\n}\n', 'implicit declaration of function'),
     ('', 'celadon bridge chek CONFIG.yaml\n', 'there is no verb chek'),
+    ('', 'celadon dead-letters lst --queue orders.dead\n', 'there is no verb lst'),
     ('', 'celadon bridge check [--onlin] CONFIG.yaml\n', 'there is no --onlin;'),
     ('', 'celadon top bridge.yaml   watch the routes\n', 'cannot be pasted'),
     ('text needs root', 'ls\n', 'a label is only the name of a language'),
