@@ -34,7 +34,7 @@ def missing(given, taken, path=''):
 
 def not_taken(deployment):
     """What Kubernetes' type of a Deployment does not know: kubectl reads the manifest into it, changes nothing and writes it again."""
-    done = kubectl('set', 'image', '--local', '--output=yaml', '--filename=-', 'bridge=celadon', text=yaml.safe_dump(deployment))
+    done = kubectl('set', 'image', '--local', '--output=yaml', '--filename=-', '*=celadon', text=yaml.safe_dump(deployment))
     assert done.returncode == 0, done.stderr
     return missing(deployment, yaml.safe_load(done.stdout))
 
@@ -67,3 +67,14 @@ def test_the_inbound_overlay_extends_the_manifests():
     container, = overlay['Deployment']['spec']['template']['spec']['containers']
     assert {port['name'] for port in container['ports']} == {'http', 'probes'}
     assert not_taken(overlay['Deployment']) == ['/spec/template/spec/containers/0/image']
+
+
+def test_the_workers_deployment_is_valid_and_finds_its_secret():
+    worker = render('examples/kubernetes-worker')
+    assert set(worker) == {'Secret', 'Deployment'}
+    spec = worker['Deployment']['spec']
+    container, = spec['template']['spec']['containers']
+    assert container['image'] == 'registry.example.com/shop:VERSION'
+    assert container['envFrom'] == [{'secretRef': {'name': worker['Secret']['metadata']['name']}}]
+    assert spec['selector']['matchLabels'].items() <= spec['template']['metadata']['labels'].items()
+    assert not_taken(worker['Deployment']) == ['/spec/template/spec/containers/0/image']
