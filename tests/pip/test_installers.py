@@ -46,6 +46,8 @@ def test_the_worker_of_the_readme_runs_without_the_checkout(project, checkout, b
 
     assert project.run(f'.venv/bin/{PRINT_VERSION}').strip() == VERSION
     run_readme_worker(project, broker.vhost().url())
+    package = project.run(f'.venv/bin/python {ROOT}/tests/support/run_worker.py {project.home}/.venv/bin/celadon').splitlines()[-1]
+    assert Path(package).is_relative_to(project.home / '.venv')
 
 
 def test_poetry_ignores_the_version_of_an_earlier_build(project, checkout):

@@ -12,6 +12,7 @@ from parts import bridge_config, process, route
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build'))
+RUN_WORKER = ROOT / 'tests/support/run_worker.py'
 
 C = (ROOT / 'examples/programming/01_hello.c').read_text()
 CPP = '''
@@ -145,6 +146,22 @@ def test_oslo_messaging_finds_the_driver(installed, library):
     assert Path(found.strip()).parent == package.parent
 
 
+def test_the_installed_program_runs_a_worker(installed, library):
+    package, = installed[0].rglob('celadon/oslo.py')
+    celadon, = installed[0].rglob('bin/celadon')
+    found = run('/usr/bin/python3', RUN_WORKER, celadon, PYTHONPATH=str(package.parents[1]), **library)
+    assert Path(found.strip()) == package.parent
+
+
+def list_files(package):
+    return {path.relative_to(package) for path in package.rglob('*.*') if path.suffix != '.pyc' and path.name != 'meson.build'}
+
+
+def test_each_file_of_the_python_package_is_installed(installed):
+    package, = installed[0].rglob('celadon/oslo.py')
+    assert list_files(package.parent) == list_files(ROOT / 'python/celadon') | {Path('_core.abi3.so')}
+
+
 def make_sdist(folder):
     run('env', f'--chdir={ROOT}', '/usr/bin/python3', 'setup.py', '--quiet', 'sdist', f'--dist-dir={folder}')
     sdist, = folder.glob('*.tar.gz')
@@ -182,7 +199,8 @@ def test_pip_installs_the_driver(installed, library, tmp_path, source):
     assert 'libceladon.so.1' in run('readelf', '-d', found.with_name('_core.abi3.so'))
     assert not python.with_name('celadon').exists()
     package, = installed[0].rglob('celadon/oslo.py')
-    assert {path.name for path in found.parent.glob('*.*')} == {path.name for path in package.parent.glob('*.*')}
+    assert list_files(found.parent) == list_files(package.parent)
+    assert Path(run(python, RUN_WORKER, python, '-m', 'celadon', PYTHONPATH='', **library).strip()) == found.parent
 
 
 @pytest.mark.long
@@ -203,6 +221,7 @@ def test_with_an_older_library_pip_builds_the_library_and_the_programs(tmp_path)
     config = tmp_path / 'bridge.yaml'
     config.write_text(bridge_config('memory://', route('http://127.0.0.1/', to={'url': 'http://127.0.0.1/', 'transform': {'jq': '.payload'}})))
     run('setsid', '--wait', python.with_name('celadon'), 'bridge', '--check', config)  # celadon-jq has 10 s to start, so restore the CPU priority
+    assert Path(run(python, RUN_WORKER, python.with_name('celadon'), PYTHONPATH='').strip()) == module.parent  # the environment is not active
 
     assert programs_to_install(python) == ['celadon', 'celadon-jq']  # an upgrade replaces pip's own programs
     run(python, '-m', 'pip', 'uninstall', '--yes', 'celadon')

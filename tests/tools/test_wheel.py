@@ -71,3 +71,13 @@ def test_the_program_comes_with_it_and_has_jq(run, installed):
     config.write_text(bridge_config('memory://', route('http://127.0.0.1/', to={'url': 'http://127.0.0.1/', 'transform': {'jq': '.payload'}})))
     # celadon-jq has 10 s to start. A new session does not inherit the low CPU priority that tools/run-tests gives this file.
     run('setsid', '--wait', installed / 'bin/celadon', 'bridge', '--check', config)
+
+
+def test_the_program_runs_a_worker_in_an_inactive_environment(installed):
+    found = output(installed / 'bin/python', ROOT / 'tests/support/run_worker.py', installed / 'bin/celadon')
+    assert Path(found.splitlines()[-1]).is_relative_to(installed)
+
+
+def test_each_python_runs_a_worker(run, installed):
+    found = run(PYTHON, ROOT / 'tests/support/run_worker.py', PYTHON, '-m', 'celadon')
+    assert Path(found.splitlines()[-1]).is_relative_to(installed)
