@@ -187,6 +187,21 @@ TEST(who_waits_for_a_broker_that_hangs_up_is_told_that_there_is_no_connection)
         door_free(&d);
 }
 
+/* CEL_ETIMEDOUT would claim that the caller's deadline has passed. */
+TEST(a_silent_broker_uses_up_the_attempts_with_a_connection_error)
+{
+        door d = door_new(&(cel__amqp_retry){0});
+        fixture_actor *waiting = fixture_act(&d.f, FIXTURE_TASK, "waiting", await_up, d.amqp);
+
+        while (d.amqp->state != CONN_GREETING)
+                fixture_settle(&d.f);
+        fixture_advance_ms(&d.f, 9999);
+        CHECK_WAITS(waiting);
+        fixture_advance_ms(&d.f, 2);
+        CHECK_DONE(waiting, CEL_ECONNECT);
+        door_free(&d);
+}
+
 TEST(who_sees_late_that_it_is_connected_has_an_attempt_left)
 {
         test_connection t;
