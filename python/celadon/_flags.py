@@ -31,7 +31,7 @@ def fail(status: int, problem: object) -> NoReturn:
 
 def quote(word: str) -> str:
     """A word of the command line, for one line of an error. The word may be a misplaced URL."""
-    masked = re.sub(r'(?s)(://).+|^[^:]*:.*@.*', r'\1***', word)
+    masked = re.sub(r'(?s)(://).+|^[^:]*:(?!//).*@.*', r'\1***', word)
     return '"' + repr(masked[:100])[1:-1] + '"'
 
 

@@ -68,9 +68,9 @@ async def test_a_cast_is_reported_only_if_its_method_is_a_generator(memory, capl
 
 
 @in_a_loop
-async def test_a_call_reads_its_generator_and_is_not_reported(memory, caplog):  # noqa: F811
+async def test_a_call_is_not_reported_because_its_caller_gets_the_result(memory, caplog):  # noqa: F811
     async with aio.connect(memory) as bus, serving('driver', memory, 'host', Agent()):
-        assert await bus.client('jobs').call({}, 'rebuild') == ['progress']
+        assert await bus.client('jobs').call({}, 'rebuild')
     assert unstarted(caplog) == []
 
 

@@ -1,0 +1,306 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`celadon worker` with real Flask, Django and Sentry. `make test-pip` runs these tests again with PyPI's libraries.
+
+Each ledger is a table in PostgreSQL. Orders arrive while the worker is stopped, killed, and cut off from the database."""
+
+import json
+import re
+import sys
+import textwrap
+
+import pytest
+import sentry_sdk
+
+from parts import FileBus, poll
+from parts.example import wait_for_consumers
+from parts.worker_command import Application
+from test_frameworks import sentry  # noqa: F401, a fixture
+from test_python_postgres import cursor, server  # noqa: F401, fixtures
+
+pytestmark = pytest.mark.long
+ROUND = 50  # orders between two interruptions
+CONCURRENCY = 4
+SENTRY_VERSION = int(sentry_sdk.VERSION.partition('.')[0])
+
+
+def publish(bus, numbers):
+    bus.publish(*(json.dumps(number).encode() for number in numbers), exchange='', key='orders')
+
+
+def check_ledger(application, bus, cursor, *arguments):  # noqa: F811
+    """Each tenth order fails its first attempt after its INSERT. Returns the last worker."""
+    cursor.execute('DROP TABLE IF EXISTS booking; CREATE TABLE booking (id serial PRIMARY KEY, number int, attempt int)')
+    arguments += '--queue', 'orders', '--quorum'
+
+    def wait_for_orders(count):
+        def has_them():
+            cursor.execute('SELECT count(DISTINCT number) FROM booking')
+            return cursor.fetchone()[0] >= count
+
+        poll(has_them, f'{count} orders')
+
+    for first, interrupt in (0, lambda worker: worker.stop()), (ROUND, lambda worker: worker.kill()):
+        with application.start(*arguments) as worker:
+            publish(bus, range(first, first + ROUND))
+            wait_for_orders(first + ROUND // 3)
+            assert not interrupt(worker)
+        wait_for_consumers(bus, 'orders', 0)
+    with application.start(*arguments) as worker:
+        publish(bus, range(2 * ROUND, 3 * ROUND))
+        wait_for_orders(2 * ROUND)
+        cursor.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'shop' AND datname IS NOT NULL AND pid <> pg_backend_pid()")
+        publish(bus, range(3 * ROUND, 4 * ROUND))
+        wait_for_orders(4 * ROUND)
+        assert worker.stop() == 0
+    cursor.execute('SELECT number, attempt FROM booking')
+    rows = cursor.fetchall()
+    assert {number for number, _ in rows} == set(range(4 * ROUND))
+    assert [number for number, attempt in rows if number % 10 == 0 and attempt == 1] == [], 'a failed attempt was committed'
+    assert len(rows) <= 4 * ROUND + 3 * CONCURRENCY, 'only the kill and the lost connections may repeat an order'
+    assert not worker.count('WORKER-CONTEXT-SHARED') and not bus.queue('orders.dead').ready
+    return worker
+
+
+# --- Flask -------------------------------------------------------------------------------------
+
+FLASK = '''
+    import asyncio, os, time
+    import celadon.aio, flask, flask_sqlalchemy
+
+    app = flask.Flask('shop')
+    app.config['SQLALCHEMY_DATABASE_URI'] = 'postgresql+psycopg2://shop@/postgres?host=%(host)s'
+    db = flask_sqlalchemy.SQLAlchemy(app)
+    app.logger.warning('the application is loaded')
+
+    class Booking(db.Model):
+        id = db.Column(db.Integer, primary_key=True)
+        number = db.Column(db.Integer)
+        attempt = db.Column(db.Integer)
+
+    def begin(event):
+        assert 'order' not in flask.g
+        flask.g.order = event.payload
+        db.session.add(Booking(number=event.payload, attempt=event.attempt))
+        db.session.flush()
+
+    def end(event):
+        if event.payload %% 10 == 0 and event.attempt == 1:
+            raise ConnectionError('the API is busy')
+        app.logger.info('booked order %%d.%%d', event.payload, event.attempt)
+        db.session.commit()
+
+    def handle(event):
+        begin(event)
+        time.sleep(0.02)
+        end(event)
+
+    async def handle_async(event):
+        assert not flask.has_app_context()
+        with app.app_context():
+            begin(event)
+            await asyncio.sleep(0.02)
+            end(event)'''
+PUSHED = '''
+    import shop
+    from shop import handle, handle_async
+    shop.app.app_context().push()'''
+
+
+@pytest.mark.parametrize('target', ['shop:handle', 'pushed:handle', 'pushed:handle_async'])
+def test_flask_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, cursor, target):  # noqa: F811
+    worker = check_ledger(Application(tmp_path, bus.url(), shop=FLASK % server, pushed=PUSHED), bus, cursor, target)
+    assert re.search('isolated frameworks: .*Flask', worker.wait_for('WORKER-STARTING')) and not worker.count('WORKER-NO-FLASK-APP')
+    lines = re.findall(r'booked order \S+', '\n'.join(worker.log.items()))
+    assert len(lines) == len(set(lines)) >= 2 * ROUND, 'each line appears once'
+
+
+def test_a_failed_teardown_of_flask_is_retried(tmp_path):
+    bus = FileBus(tmp_path / 'bus.db')
+    application = Application(tmp_path, bus.url(), shop='''
+        import flask
+        app = flask.Flask('shop')
+
+        @app.teardown_appcontext
+        def commit(error):
+            if flask.g.attempt == 1:
+                raise ConnectionError('the commit has failed')
+            app.logger.info('committed')
+
+        def handle(event):
+            flask.g.attempt = event.attempt''')
+    with application.start('shop:handle', '--queue', 'orders') as worker:
+        publish(bus, [1])
+        worker.wait_for('committed')
+
+
+def test_flask_without_an_application_is_reported(tmp_path):
+    application = Application(tmp_path, 'memory://', shop="import flask\napp = 'a package'\ndef handle(event): pass")
+    with application.start('shop:handle', '--queue', 'orders') as worker:
+        assert 'module shop has no application' in worker.wait_for('WORKER-NO-FLASK-APP')
+
+
+@pytest.mark.parametrize('own_context, concurrency, warnings', [(False, 4, 1), (True, 4, 0), (False, 1, 0)])
+def test_a_programs_worker_warns_only_of_a_shared_flask_session(tmp_path, server, own_context, concurrency, warnings):  # noqa: F811
+    application = Application(tmp_path, '', shop=FLASK % server)
+    done = application.run(sys.executable, '-c', textwrap.dedent(f'''
+        import asyncio, contextlib, celadon.aio
+        from shop import app, db
+
+        def handle(event):
+            with app.app_context() if {own_context} else contextlib.nullcontext():
+                db.session.execute(db.text('SELECT 1'))
+
+        async def main():
+            async with celadon.aio.connect('memory://') as bus, bus.worker(handle, queue='orders', concurrency={concurrency}) as worker:
+                for number in range(3):
+                    await bus.publish('orders', number)
+                    while worker.stats().handled <= number:
+                        await asyncio.sleep(0.01)
+
+        with app.app_context():
+            asyncio.run(main())'''))
+    assert (done.returncode, done.stderr.count('WORKER-CONTEXT-SHARED')) == (0, warnings)
+
+
+# --- Django ------------------------------------------------------------------------------------
+
+SETTINGS = '''
+    SECRET_KEY = 'test'
+    DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'HOST': %(host)r, 'USER': 'shop', 'NAME': 'postgres', 'CONN_MAX_AGE': None}}
+    CACHES = {'default': {'BACKEND': 'cache_backend.Cache'}}
+    LOGGING = {'version': 1, 'handlers': {'console': {'class': 'logging.StreamHandler'}}, 'loggers': {'shop': {'handlers': ['console']}}}'''
+CACHE_BACKEND = '''
+    import logging
+    from django.core.cache.backends.locmem import LocMemCache
+
+    class Cache(LocMemCache):
+        user = None  # the attempt that has this connection
+
+        def close(self, **options):
+            logging.info('closed the cache of %s', self.user)
+            self.user = None'''
+DJANGO = '''
+    import asyncio, logging, time
+    from asgiref.sync import sync_to_async
+    from django.core.cache import cache
+    from django.db import connection, models, transaction
+
+    cache.user = 'the import'
+
+    class Booking(models.Model):
+        id = models.AutoField(primary_key=True)
+        number = models.IntegerField()
+        attempt = models.IntegerField()
+
+        class Meta:
+            app_label, db_table = 'shop', 'booking'
+
+    def atomic(event):
+        return transaction.atomic()
+
+    def handle(event):
+        if cache.user:
+            logging.error('shared cache')
+        cache.user = event.payload
+        Booking.objects.create(number=event.payload, attempt=event.attempt)
+        time.sleep(0.02)
+        if event.payload % 10 == 0 and event.attempt == 1:
+            raise ConnectionError('the API is busy')
+        logging.getLogger('shop').info('booked order %d.%d', event.payload, event.attempt)
+
+    async def handle_async(event):
+        await sync_to_async(transaction.atomic(handle))(event)
+
+    async def hang_or_handle(event):
+        if event.payload == 'hang':
+            logging.info('hanging')
+            await sync_to_async(lambda: connection.cursor().execute('SELECT pg_advisory_lock(1)'))()
+        else:
+            await handle_async(event)'''
+
+
+def django_application(folder, url, server):  # noqa: F811
+    application = Application(folder, url, settings=SETTINGS % server, cache_backend=CACHE_BACKEND, shop=DJANGO)
+    application.environment['DJANGO_SETTINGS_MODULE'] = 'settings'
+    return application
+
+
+@pytest.mark.parametrize('arguments', ['shop:handle --around shop:atomic', 'shop:handle_async'])
+def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, cursor, arguments):  # noqa: F811
+    worker = check_ledger(django_application(tmp_path, bus.url(), server), bus, cursor, *arguments.split())
+    assert re.search('isolated frameworks: .*Django', worker.wait_for('WORKER-STARTING'))
+    assert worker.count(f'closed the cache of {4 * ROUND - 1}') and not worker.count('shared cache')
+    lines = re.findall(r'booked order \S+', '\n'.join(worker.log.items()))
+    assert len(lines) == len(set(lines)) >= 2 * ROUND, 'each line appears once'
+
+
+def test_a_hanging_query_of_a_coroutine_delays_no_other_event_and_connections_are_closed(tmp_path, server, cursor):  # noqa: F811
+    def count(query):
+        cursor.execute(f'SELECT count(*) FROM {query}')
+        return cursor.fetchone()[0]
+
+    bus = FileBus(tmp_path / 'bus.db')
+    cursor.execute('DROP TABLE IF EXISTS booking; CREATE TABLE booking (id serial PRIMARY KEY, number int, attempt int); SELECT pg_advisory_lock(1)')
+    with django_application(tmp_path, bus.url(), server).start('shop:hang_or_handle', '--queue', 'orders', '--timeout', '10m') as worker:
+        publish(bus, ['hang'])
+        worker.wait_for('hanging')
+        publish(bus, range(1, 10))
+        poll(lambda: count('booking') == 9, 'the other orders')
+        cursor.execute('SELECT pg_advisory_unlock(1)')
+        poll(lambda: count("pg_stat_activity WHERE backend_type = 'client backend'") == 1, 'the closed connections')
+
+
+# --- Sentry ------------------------------------------------------------------------------------
+
+SENTRY = '''
+    import asyncio, logging, os, threading
+    import sentry_sdk
+    from sentry_sdk.integrations.logging import LoggingIntegration
+
+    options = {} if 'DEFAULTS' in os.environ else {'integrations': [LoggingIntegration(event_level=logging.ERROR)]}
+    sentry_sdk.init(**options, shutdown_timeout=60, auto_enabling_integrations=False)
+    sentry_sdk.set_tag('service', 'shop')
+    logging.getLogger('shop').warning('a line of the import')
+    barrier = threading.Barrier(4)
+
+    def begin(event):
+        sentry_sdk.set_user({'id': str(event.payload)})
+        sentry_sdk.set_tag(f'order_{event.payload}', 'yes')
+
+    def fail(event):  # the worker reports each kind of error once
+        raise type(f'Error{event.payload}', (Exception,), {})()
+
+    def handle(event):
+        begin(event)
+        barrier.wait()
+        fail(event)
+
+    async def handle_async(event):
+        begin(event)
+        await asyncio.to_thread(barrier.wait)
+        fail(event)'''
+
+
+@pytest.mark.parametrize('target', ['shop:handle', 'shop:handle_async'])
+def test_each_report_to_sentry_has_only_its_own_user_and_tags(tmp_path, sentry, target):  # noqa: F811
+    (dsn, documents), bus = sentry, FileBus(tmp_path / 'bus.db')
+    application = Application(tmp_path, bus.url(), shop=SENTRY)
+    with application.start(target, '--queue', 'orders', '--max-attempts', '1', SENTRY_DSN=dsn, no_proxy='127.0.0.1') as worker:
+        publish(bus, range(8))
+        poll(lambda: worker.count('NOTIFICATION-DEAD-LETTER') == 8, 'eight dead letters')
+        assert worker.stop() == 0 and not worker.count('WORKER-SENTRY-SILENT')
+    reports = {report['exception']['values'][-1]['type']: (report['user'], report['tags']) for report in documents if 'exception' in report}
+    assert reports == {f'Error{number}': ({'id': str(number)}, {'service': 'shop', f'order_{number}': 'yes'}) for number in range(8)}
+
+
+def test_the_log_says_whether_sentrys_defaults_report_no_failure(tmp_path, sentry):  # noqa: F811
+    (dsn, documents), bus = sentry, FileBus(tmp_path / 'bus.db')
+    application = Application(tmp_path, bus.url(), shop=SENTRY)
+    with application.start('shop:fail', '--queue', 'orders', '--max-attempts', '1', SENTRY_DSN=dsn, no_proxy='127.0.0.1', DEFAULTS='1') as worker:
+        publish(bus, [1])
+        worker.wait_for('NOTIFICATION-DEAD-LETTER')
+        assert worker.stop() == 0
+    is_silent = not any('exception' in document for document in documents)
+    assert worker.count('WORKER-SENTRY-SILENT') == is_silent == (SENTRY_VERSION >= 3)
+    with application.start('shop:fail', '--queue', 'orders', DEFAULTS='1') as worker:
+        assert not worker.count('WORKER-SENTRY-SILENT'), 'without a DSN, Sentry is off'
