@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Keeps SQLite's -wal and -shm files alive, even if this process also opens and closes the database by other means. All connections of the
- * process to one database share one read_locks. Any thread may call these functions, except a loop's thread. */
+ * process to one database share one read_locks. The functions are thread-safe, and may block. */
 #ifndef CEL_BUS_READ_LOCKS_H
 #define CEL_BUS_READ_LOCKS_H
 

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The locks that protect -wal and -shm, their descriptors, and a -wal file that is deleted anyway. */
+#include "bus/peers.h"
 #include "bus/store.h"
+#include "rt/fork.h"
 #include "test.h"
 
 #include <dirent.h>
@@ -122,31 +124,31 @@ static sqlite3 *open_reader(const world *w)
 /* A child inherits SQLite's state, so a peer is forked before the test opens the file. The peer waits for resume_peer(). */
 static pid_t fork_peer(world *w, void (*act)(world *w))
 {
-        pid_t peer = fork();
+        pid_t peer_id = fork();
 
-        if (peer == 0) {
+        if (peer_id == 0) {
                 raise(SIGSTOP);
                 act(w);
                 for (;;)
                         raise(SIGSTOP);
         }
-        CHECK_INT(waitpid(peer, NULL, WUNTRACED), peer);
-        return peer;
+        CHECK_INT(waitpid(peer_id, NULL, WUNTRACED), peer_id);
+        return peer_id;
 }
 
-static void resume_peer(pid_t peer)
+static void resume_peer(pid_t peer_id)
 {
         int status;
 
-        CHECK_INT(kill(peer, SIGCONT), 0);
-        CHECK_INT(waitpid(peer, &status, WUNTRACED), peer);
+        CHECK_INT(kill(peer_id, SIGCONT), 0);
+        CHECK_INT(waitpid(peer_id, &status, WUNTRACED), peer_id);
         CHECK(WIFSTOPPED(status));
 }
 
-static void kill_peer(pid_t peer)
+static void kill_peer(pid_t peer_id)
 {
-        CHECK_INT(kill(peer, SIGKILL), 0);
-        CHECK_INT(waitpid(peer, NULL, 0), peer);
+        CHECK_INT(kill(peer_id, SIGKILL), 0);
+        CHECK_INT(waitpid(peer_id, NULL, 0), peer_id);
 }
 
 static void arrive(world *w)
@@ -168,14 +170,14 @@ TEST(a_process_that_leaves_keeps_the_wal_of_a_process_without_posix_locks)
         world w;
 
         world_init(&w);
-        pid_t peer = fork_peer(&w, arrive_declare_and_leave);
+        pid_t peer_id = fork_peer(&w, arrive_declare_and_leave);
         open_store(&w, &w.s);
         lose_posix_locks(&w);
         check_locks(&w, true);
-        resume_peer(peer);
+        resume_peer(peer_id);
         declare(&w.s, "later");
         CHECK_INT(access(w.wal, F_OK), 0);
-        kill_peer(peer);
+        kill_peer(peer_id);
         store_close(&w.s);
         world_fini(&w);
 }
@@ -220,12 +222,12 @@ TEST(a_store_that_is_closed_before_its_peer_leaks_no_descriptor)
         world w;
 
         world_init(&w);
-        pid_t peer = fork_peer(&w, arrive);
-        resume_peer(peer);
+        pid_t peer_id = fork_peer(&w, arrive);
+        resume_peer(peer_id);
         open_store(&w, &w.s);
         store_close(&w.s);
         CHECK_INT(count_descriptors(), w.descriptors_n);
-        kill_peer(peer);
+        kill_peer(peer_id);
         check_locks(&w, false);
         world_fini(&w);
 }
@@ -268,6 +270,36 @@ TEST(a_kept_descriptor_holds_no_lock)
         world_fini(&w);
 }
 
+TEST(a_child_keeps_descriptors_that_reuse_the_numbers_of_a_closed_bus)
+{
+        enum { REUSED = 32 };
+        int reused[REUSED], status;
+        peers p;
+        world w;
+
+        world_init(&w);
+        open_store(&w, &w.s);
+        store_checkpoint(&w.s);
+        CHECK_INT(peers_open(&p, w.file, ""), 0);
+        peers_close(&p);
+        store_close(&w.s);
+        for (int i = 0; i < REUSED; i++)
+                reused[i] = dup(STDERR_FILENO);
+        cel__fork_count_runtime(1);
+        pid_t child = fork();
+        if (child == 0) {
+                execl(count_descriptors() == w.descriptors_n + REUSED ? "/bin/true" : "/bin/false", "answer",
+                      (char *)NULL);
+                abort();
+        }
+        cel__fork_count_runtime(-1);
+        CHECK_INT(waitpid(child, &status, 0), child);
+        CHECK_INT(status, 0);
+        for (int i = 0; i < REUSED; i++)
+                close(reused[i]);
+        world_fini(&w);
+}
+
 /* --- A deleted -wal file ---------------------------------------------------------------------- */
 
 TEST(a_deleted_wal_fails_transactions_and_closing_saves_its_commits)
@@ -294,12 +326,12 @@ TEST(closing_a_deleted_wal_keeps_the_commits_of_a_new_wal)
         world w;
 
         world_init(&w);
-        pid_t peer = fork_peer(&w, arrive_declare_and_leave);
+        pid_t peer_id = fork_peer(&w, arrive_declare_and_leave);
         open_store(&w, &w.s);
         CHECK_INT(store_vacuum(&w.s), 0); /* otherwise the peer needs pages of the deleted file, and fails */
         CHECK_INT(unlink(w.wal), 0);
-        resume_peer(peer);
-        kill_peer(peer);
+        resume_peer(peer_id);
+        kill_peer(peer_id);
         store_close(&w.s);
         check_queue_exists(&w, "of-the-peer");
         world_fini(&w);
