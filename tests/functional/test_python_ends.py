@@ -383,7 +383,7 @@ def test_leaving_waits_for_the_events_that_are_being_handled(loop, monkeypatch, 
                     return
 
     url = f'memory://leaving-{patient}-{shares}'
-    monkeypatch.setattr(aio._loops, 'PATIENCE_S', 0.01)
+    monkeypatch.setattr('celadon._runtime.loops.PATIENCE_S', 0.01)
     loop.run(asyncio.wait_for(stop_and_start(), PATIENCE_S))
 
 
@@ -434,7 +434,7 @@ def test_a_certificate_that_is_missing_has_an_exception_with_a_name():
 
 def test_who_would_stop_the_loop_of_a_server_by_waiting_for_it_is_told(loop):
     """Its coroutine could never end."""
-    from celadon import _bus
+    from celadon._runtime import transports
 
     async def end(server, go_on):
         server.stop()
@@ -466,7 +466,7 @@ def test_who_would_stop_the_loop_of_a_server_by_waiting_for_it_is_told(loop):
             assert loop.run(end(server, go_on)) == 'waited'
         loop.run(bus.__aexit__(None, None, None))
     finally:
-        _bus.here().loop = None
+        transports.here().loop = None
 
 
 LOST = ('{} no longer consumes messages, because its executor or the main thread has ended. Messages stay in the queue, and calls time out. '
@@ -492,7 +492,7 @@ def test_a_server_that_gets_no_threads_any_more_says_so(loop, bus, monkeypatch, 
     client = bus.client('late', timeout=PATIENCE_S)
     with driver_serving('late', Endpoint()):
         monkeypatch.setattr('futurist._thread.ThreadWorker.start', start)
-        monkeypatch.setattr('celadon._workers.threading.main_thread', lambda: threading.Thread())
+        monkeypatch.setattr('celadon._driver.executor_threads.threading.main_thread', lambda: threading.Thread())
         with pytest.raises(aio.RemoteError, match='the server has ended or cancelled the method, so there is no result'):
             loop.run(client.call({}, 'plain', end='result'))
         poll(lambda: LOST.format('RPC server late.a') in caplog.messages, 'the error in the log')
@@ -519,7 +519,7 @@ class Lines(logging.Handler):
         pass
 
 lines = []
-celadon.oslo.REMIND_S = 0.01
+celadon._driver.listener.REMIND_S = 0.01
 batches = oslo_messaging.get_batch_notification_listener(transport, [oslo_messaging.Target(topic='n')], [Lines()], batch_size=10)
 stopped = oslo_messaging.get_rpc_server(transport, oslo_messaging.Target(topic='stopped', server='s'), [], executor='threading')
 batches.start(), stopped.start()

@@ -10,7 +10,7 @@ import pytest
 from oslo_config import cfg
 from oslo_messaging._drivers import amqp, impl_rabbit
 
-_options = pytest.importorskip('celadon._options', reason='built without the headers of Python')
+_options = pytest.importorskip('celadon._common.oslo_options', reason='built without the headers of Python')
 
 UPSTREAM = {option.dest: option for option in [*impl_rabbit.rabbit_opts, *amqp.amqp_opts]}
 FUTURE_DEFAULTS = {'rabbit_quorum_queue': True, 'amqp_durable_queues': True, 'ssl': True, 'direct_mandatory_flag': False,

@@ -205,8 +205,8 @@ async def test_a_synchronous_decorator_around_a_coroutine_is_reported_once(memor
         def delegating(self, ctxt):
             return self.correct(ctxt)
 
-    monkeypatch.setattr('celadon._decorators._reported', set())
-    celadon._decorators._search_heap.cache_clear()
+    monkeypatch.setattr('celadon._common.decorators._reported', set())
+    celadon._common.decorators._search_heap.cache_clear()
     async with aio.connect(memory) as bus, serving(kind, memory, 's', Endpoint()):
         for method in ['locked', 'hidden', 'correct', 'plain', 'delegating'] * 2:
             await bus.client('jobs').call({}, method)

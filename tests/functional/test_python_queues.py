@@ -115,7 +115,7 @@ async def test_one_handler_retries_in_place_and_keeps_the_order(monkeypatch):
         assert event.attempt == 2
 
     attempts = []
-    monkeypatch.setattr('celadon._queue_worker.BACKOFF_S_MIN', 0.01)
+    monkeypatch.setattr('celadon._worker.worker.BACKOFF_S_MIN', 0.01)
     async with aio.connect('memory://serial') as link, link.worker(handle, queue=QUEUE, concurrency=1) as worker:
         await link.publish(QUEUE, ['create'])
         await link.publish(QUEUE, ['delete'])

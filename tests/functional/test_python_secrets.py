@@ -15,7 +15,7 @@ import oslo_messaging
 import pytest
 from oslo_config import cfg
 
-from celadon._secrets import describe_error, text_of
+from celadon._common.masking import describe_error, text_of
 from parts import PATIENCE_S, FileBus, process
 from test_python_aio import aio, celadon, in_a_loop
 from test_python_casts import until
@@ -174,7 +174,7 @@ async def test_a_listener_and_its_health_check_report_a_failure_without_secrets(
 
 @in_a_loop
 async def test_an_unreadable_event_is_logged_without_its_context(sentry, caplog, monkeypatch):
-    monkeypatch.setattr('celadon._messages.read', json.JSONDecoder(parse_int={}.pop).decode)  # like a number that is too long for Python
+    monkeypatch.setattr('celadon._common.messages.read', json.JSONDecoder(parse_int={}.pop).decode)  # like a number that is too long for Python
     transport = oslo_messaging.get_notification_transport(cfg.CONF, 'celadon+memory://unreadable/')
     async with aio.connect('memory://unreadable/') as link, link.notifications():
         message = {'message_id': 'order-17', 'event_type': 'order.paid', 'priority': 'INFO', 'payload': 17}
@@ -251,7 +251,7 @@ async def test_a_failed_send_shows_no_password_and_no_token():
             with pytest.raises(Exception) as raised:
                 await fail()
             assert_reported_without_secret(words, report_of(raised.value))
-        await asyncio.to_thread(celadon._publisher._close_transports)
+        await asyncio.to_thread(celadon._aio.publisher._close_transports)
 
 
 @in_a_loop

@@ -16,8 +16,8 @@ REQUEUES = 3
 
 @pytest.fixture(autouse=True)
 def new_process(monkeypatch):
-    monkeypatch.setattr(celadon._bus.here(), 'shutdown', celadon._shutdown.Shutdown())
-    monkeypatch.setattr('celadon._listener.QUIET_S', PATIENCE_S)
+    monkeypatch.setattr(celadon._runtime.transports.here(), 'shutdown', celadon._common.shutdown.Shutdown())
+    monkeypatch.setattr('celadon._aio.notifications.QUIET_S', PATIENCE_S)
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def fail(events):
     for event in events:
         with contextlib.suppress(ConnectionError), event.process():
             raise ConnectionError('the database is closed')
-    return [celadon._events.DONE[event._delivery.verdict] for event in events]
+    return [celadon._aio.events.DONE[event._delivery.verdict] for event in events]
 
 
 async def collect(listener, count):
@@ -97,7 +97,7 @@ async def test_an_event_without_an_id_is_always_requeued(bus, members):
 def test_a_failure_after_a_stop_signal_always_requeues_the_event(bus):
     done = run_program(f'''
 import asyncio, contextlib, signal, celadon.aio
-celadon._listener.QUIET_S = {PATIENCE_S}
+celadon._aio.notifications.QUIET_S = {PATIENCE_S}
 async def main():
     stopping = asyncio.create_task(celadon.aio.stopped())
     async with celadon.aio.connect({bus.url()!r}) as bus:
@@ -154,7 +154,7 @@ asyncio.run(main())'''
 
 
 def test_only_the_latest_events_are_counted(monkeypatch):
-    monkeypatch.setattr('celadon._shutdown.EVENTS_MAX', 2)
-    shutdown = celadon._shutdown.Shutdown()
+    monkeypatch.setattr('celadon._common.shutdown.EVENTS_MAX', 2)
+    shutdown = celadon._common.shutdown.Shutdown()
     results = [shutdown.count_requeue('memory://', 'queue', message_id) for message_id in 'aaabbcbab']
     assert results == [True] * 8 + [False]

@@ -10,7 +10,7 @@ import uuid
 
 import pytest
 
-from celadon._secrets import _filter_record, text_of
+from celadon._common.masking import _filter_record, text_of
 from test_python_aio import aio, in_a_loop
 from test_python_casts import until
 

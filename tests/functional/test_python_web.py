@@ -55,7 +55,7 @@ async def test_a_cancel_scope_closes_the_bus_and_requeues_its_event(bus):
 
 @in_a_loop
 async def test_a_cancel_scope_ends_while_the_broker_hangs_and_the_cleanup_finishes_later(bus, monkeypatch):
-    monkeypatch.setattr(aio._loops, 'CANCELLED_S', 0.01)
+    monkeypatch.setattr('celadon._runtime.loops.CANCELLED_S', 0.01)
     with AmqpProxy(bus.broker.port) as proxy:
         async with aio.connect(bus.notifying_url(port=proxy.port)) as link:
             with anyio.CancelScope() as scope:

@@ -14,7 +14,7 @@ from parts import FileBus, program, run_program
 from parts.worker_command import Application
 from test_python_aio import aio
 
-_flags = pytest.importorskip('celadon._flags')
+command_line = pytest.importorskip('celadon._worker.command_line')
 USAGE = 64
 HELP = json.loads(run_program('help', 'worker', '--json').stdout)
 JOBS = '''
@@ -37,8 +37,8 @@ JOBS = '''
 
 
 def read(text):
-    line = _flags.read_command_line(['worker', *shlex.split(text)])
-    _flags.check_worker_flags(line)
+    line = command_line.read_command_line(['worker', *shlex.split(text)])
+    command_line.check_worker_flags(line)
     return line
 
 
@@ -46,17 +46,17 @@ def read(text):
 
 def test_each_option_of_a_worker_is_a_flag_with_the_same_default():
     flags = {flag['name']: flag for flag in HELP['flags']}
-    assert {f'--{name}' for name in flags} == {*_flags.READERS, *_flags.SWITCHES}
-    assert {f'--{name}' for name, flag in flags.items() if flag['kind'] == 'switch'} == set(_flags.SWITCHES)
-    assert {f'--{name}' for name, flag in flags.items() if flag['kind'] == 'list'} == set(_flags.LISTS)
+    assert {f'--{name}' for name in flags} == {*command_line.READERS, *command_line.SWITCHES}
+    assert {f'--{name}' for name, flag in flags.items() if flag['kind'] == 'switch'} == set(command_line.SWITCHES)
+    assert {f'--{name}' for name, flag in flags.items() if flag['kind'] == 'list'} == set(command_line.LISTS)
     parameters = inspect.signature(aio.Bus.worker).parameters
-    options = _flags.CommandLine('jobs:handle', {f'--{name}': None for name in flags}).make_options()
+    options = command_line.CommandLine('jobs:handle', {f'--{name}': None for name in flags}).make_options()
     assert set(options) == set(parameters) - {'self', 'handler'}
     defaults = read('jobs:handle --queue orders ' + ' '.join(f'--{name} {flags[name]["default"]}' for name in ('concurrency', 'timeout', 'failure-pause')))
     for name, value in defaults.make_options().items():
         assert name == 'queue' or value == parameters[name].default
-    assert _flags.CONCURRENCY == parameters['concurrency'].default
-    assert tuple(flags['log-level']['choices']) == _flags.LOG_LEVELS
+    assert command_line.CONCURRENCY == parameters['concurrency'].default
+    assert tuple(flags['log-level']['choices']) == command_line.LOG_LEVELS
 
 
 def test_python_and_the_program_print_the_same_help(tmp_path):
@@ -68,7 +68,7 @@ def test_python_and_the_program_print_the_same_help(tmp_path):
 
 def test_the_examples_of_the_help_are_valid():
     for example in HELP['examples']:
-        assert _flags.read_command_line(shlex.split(example['command'])[1:]).target.startswith('jobs:')
+        assert command_line.read_command_line(shlex.split(example['command'])[1:]).target.startswith('jobs:')
 
 
 def test_the_help_the_man_page_and_the_completion_list_the_commands_for_workers(tmp_path):

@@ -87,6 +87,21 @@ def test_layers_names_the_arrow_that_is_not_in_the_table(tree, file, text, compl
     assert complaint in tree.complaint('check-layers')
 
 
+@pytest.mark.parametrize('statement, target', [
+    ('from celadon._low import other\nfrom . import other\nfrom celadon import _core\nimport json', None),
+    ('from celadon._high.top import name', '_high'), ('def late():\n    from celadon import _high', '_high'), ('from .._high import top', '_high'),
+    ('import celadon.aio', 'aio.py'), ('from celadon import aio', 'aio.py'),
+])
+def test_layers_covers_the_imports_of_the_python_package(tree, statement, target):
+    tree.write('tools/layers.txt', MAP + 'python/celadon/_low:\npython/celadon/_high: python/celadon/_low\n')
+    tree.write('python/celadon/aio.py', 'from celadon._high import top')
+    tree.write('python/celadon/_high/top.py', 'from celadon._low import bottom')
+    tree.write('python/celadon/_low/bottom.py', statement)
+    result = tree.run('check-layers')
+    assert result.returncode == len(result.stdout.splitlines()) == bool(target)
+    assert not target or f'python/celadon/_low -> python/celadon/{target} is not in' in result.stdout
+
+
 def function(lines, signature='static int f(int a,\n             int b)'):
     return f'{signature}\n{{\n' + '        a++;\n' * (lines - 2 - len(signature.splitlines())) + '}\n'
 
