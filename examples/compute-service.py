@@ -38,7 +38,8 @@ class Conductor:
 def serve(transport: oslo_messaging.Transport) -> None:
     """Reload and stop as gently as oslo.messaging can: stop(), then wait() for as long as that takes."""
     target = oslo_messaging.Target(topic='conductor', server='conductor-1')
-    signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # before there are other threads, so that only sigwait() gets them
+    # before there are other threads, so that only sigwait() gets them
+    signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     ended = False
     while not ended:
         server = oslo_messaging.get_rpc_server(transport, target, [Conductor()], executor='threading')

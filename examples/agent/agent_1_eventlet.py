@@ -89,9 +89,10 @@ class Service(service.Service):
 
     def start(self) -> None:
         self.server = oslo_messaging.get_rpc_server(self.agent.transport, AGENTS(server=CONF.host), [self.agent], serializer=Serializer())
+        # no serializer, whose exception would requeue an event without end
         self.listener = oslo_messaging.get_notification_listener(
             oslo_messaging.get_notification_transport(CONF), [oslo_messaging.Target(topic='notifications')], [Volumes(self.agent.instances)],
-            pool=CONF.host, allow_requeue=True)  # no serializer, whose exception would requeue an event without end
+            pool=CONF.host, allow_requeue=True)
         self.listener.start()
         self.server.start()
         self.tg.add_timer_args(CONF.audit_s, self.agent.audit, stop_on_exception=False)

@@ -92,14 +92,16 @@ def main() -> None:
     log.setup(CONF, 'agent')
     signals, told = socket.socketpair()
     told.setblocking(False)
-    signal.set_wakeup_fd(told.fileno())  # a lock, or a queue, would miss a signal that comes just before one waits
+    # a lock, or a queue, would miss a signal that comes just before one waits
+    signal.set_wakeup_fd(told.fileno())
     for number in signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda *_: None)
     agent = Agent()
     threading.Thread(target=agent.audit, daemon=True).start()
+    # no serializer, whose exception would requeue an event without end
     listener = oslo_messaging.get_notification_listener(
         oslo_messaging.get_notification_transport(CONF), [oslo_messaging.Target(topic='notifications')], [Volumes(agent.instances)],
-        pool=CONF.host, allow_requeue=True)  # no serializer, whose exception would requeue an event without end
+        pool=CONF.host, allow_requeue=True)
     listener.start()
     ended = False
     while not ended:

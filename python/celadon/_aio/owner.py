@@ -8,7 +8,8 @@ from celadon._common import messages
 from celadon._runtime import loops
 
 
-AS_IT_IS: Any = type('AsItIs', (), {'__repr__': lambda self: '<unchanged>'})()  # an option that prepare() keeps
+# an option that prepare() keeps
+AS_IT_IS: Any = type('AsItIs', (), {'__repr__': lambda self: '<unchanged>'})()
 
 
 class Owner(Protocol):

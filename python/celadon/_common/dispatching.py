@@ -15,7 +15,8 @@ from celadon._common.masking import describe_value
 FIRST_VERSION = '1.0'
 VERSIONS_MAX = 1000  # pairs that need not be compared again
 ADDRESS = 'exchange', 'topic', 'namespace', 'version', 'server', 'fanout'  # fields of a Target
-REMOTE = '_Remote'  # ends the class and module names of the exceptions that oslo.messaging's clients raise
+# ends the class and module names of the exceptions that oslo.messaging's clients raise
+REMOTE = '_Remote'
 CALLERS = 'celadon.', 'concurrent.futures.'  # modules by which methods are called
 
 
@@ -85,7 +86,8 @@ class Ping:
 
 def _takes(endpoint: object, namespace: Optional[str], version: str) -> bool:
     target = getattr(endpoint, 'target', None) or Target()
-    namespaces = getattr(target, 'accepted_namespaces', None) or (target.namespace, *(target.legacy_namespaces or ()))  # the first is oslo.messaging's
+    # the first attribute is oslo.messaging's
+    namespaces = getattr(target, 'accepted_namespaces', None) or (target.namespace, *(target.legacy_namespaces or ()))
     return namespace in namespaces and is_compatible(target.version or FIRST_VERSION, version)
 
 

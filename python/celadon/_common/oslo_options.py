@@ -69,7 +69,8 @@ def _set_options(conf: cfg.ConfigOpts, options: list[cfg.Opt]) -> dict[str, str]
     return {option.dest: _spell(conf[GROUP][option.dest]) for option in options if _belongs_in_url(conf, option.dest)}
 
 
-@functools.lru_cache(maxsize=8)  # a service has a transport for RPC and one for notifications, mostly with the same options
+# a service has a transport for RPC and one for notifications, mostly with the same options
+@functools.lru_cache(maxsize=8)
 def _warn(refused: str, group: str = GROUP) -> None:
     LOG.warning('options of [%s] that are ignored: %s', group, refused)
 
@@ -96,7 +97,8 @@ def _share_locks(conf: cfg.ConfigOpts) -> None:
     """Processes of one program number their queues under a lock of oslo.concurrency's. The library learns by a variable where that is."""
     path = getattr(getattr(conf, 'oslo_concurrency', None), 'lock_path', None)
     if path:
-        with contextlib.suppress(OSError):  # who only notifies needs no such lock; others are told when they do
+        # who only notifies needs no such lock; others are told when they do
+        with contextlib.suppress(OSError):
             os.makedirs(path, exist_ok=True)
         os.environ['OSLO_LOCK_PATH'] = path
 
@@ -120,7 +122,8 @@ def read(conf: cfg.ConfigOpts, url: TransportURL) -> tuple[Any, str]:
     problem = _core.check_url(text)
     if problem:
         raise ValueError(f'transport_url: {problem}')
-    seen = common.ConfigOptsProxy(conf, url, GROUP) if scheme == 'rabbit' else conf  # after the check, because its errors quote the query
+    # after the check, because its errors quote the query
+    seen = common.ConfigOptsProxy(conf, url, GROUP) if scheme == 'rabbit' else conf
     return seen, masking.HiddenText(text)
 
 

@@ -14,7 +14,8 @@ class Shutdown:
 
     def __init__(self) -> None:
         self.is_signalled = False  # stopped() has received a signal
-        self._requeues: collections.OrderedDict[int, int] = collections.OrderedDict()  # the latest failure comes last
+        # the latest failure comes last
+        self._requeues: collections.OrderedDict[int, int] = collections.OrderedDict()
 
     def count_requeue(self, url: str, queue: str, message_id: str) -> bool:
         """Count a requeue of a failed event, in any thread. Returns false, and forgets the event, if the event has had all its requeues."""

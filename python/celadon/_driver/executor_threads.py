@@ -57,11 +57,13 @@ class Workers:
             self._executor.submit(self._work)
         except RuntimeError as error:
             self._count -= 1
-            self._executor._workers = [worker for worker in self._executor._workers if worker.ident]  # it has kept the one that was not started
+            # it has kept the one that was not started
+            self._executor._workers = [worker for worker in self._executor._workers if worker.ident]
             if self._executor.alive and threading.main_thread().is_alive():
                 LOG.error('no thread can be started for a request; retrying: %s', error)
                 return False
-            self._lose_executor()  # newer Pythons start no thread either when the main one has ended
+            # newer Pythons start no thread either when the main one has ended
+            self._lose_executor()
         return True
 
     def refuse_rest(self) -> None:
@@ -79,7 +81,9 @@ class Workers:
         while not ended:
             try:
                 ended = not self._handle_next()
-            except BaseException:  # another thread may end this one, and the next messages are to be handled all the same
+            except BaseException:
+                # another thread may end this one, and the next messages are to be handled all the
+                # same
                 LOG.exception('a received message could not be handled')
 
     def _handle_next(self) -> bool:

@@ -23,7 +23,8 @@ CONCURRENCY_MAX = 60000
 THREAD_RETRY_S = 1
 BUS_RETRY_S = 1  # longer than transports.SWEEP_S
 EXIT_S = 1  # most processes are gone so long after their main thread has ended
-REMIND_S, REMIND_S_MAX = 5, 60  # between the errors of a server without an executor; the interval doubles
+# the time between the errors of a server without an executor; the interval doubles
+REMIND_S, REMIND_S_MAX = 5, 60
 
 
 class _Reminder(transports.Receiver):
@@ -61,7 +62,8 @@ class Listener(base.Listener, transports.Receiver):
         self._has_lost_executor = False
         self._reminder = 0  # its number as a receiver
         self._is_over = False  # the service has stopped it, or its executor has ended
-        self._changing = threading.RLock()  # held while the library's server is stopped or started anew
+        # held while the library's server is stopped or started anew
+        self._changing = threading.RLock()
         self._upstream: Any = None
         self.dispatcher: Any = None
         self._workers: Optional[executor_threads.Workers] = None
@@ -94,7 +96,8 @@ class Listener(base.Listener, transports.Receiver):
             self._workers = executor_threads.Workers(self._upstream, self._made_of, number, self._lose_executor)
         inbox = self._workers.inbox if self._workers else None
         try:
-            transport = self._process.transport(self._url, self)  # which stays open until this listener has been cleaned up
+            # the transport stays open until this listener has been cleaned up
+            transport = self._process.transport(self._url, self)
             self._server = waiting.wait(self._begin(transport, min(concurrency, CONCURRENCY_MAX), number, inbox))
         except BaseException as error:
             if self._workers:
@@ -159,7 +162,8 @@ class Listener(base.Listener, transports.Receiver):
                 return
             self._stop_server()
             server, self._server = self._server, None
-        self._release_server(server)  # without the lock, since a method that this waits for may call stop()
+        # without the lock, since a method that this waits for may call stop()
+        self._release_server(server)
         told = ''
         while server:
             time.sleep(BUS_RETRY_S)

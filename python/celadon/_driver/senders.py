@@ -24,7 +24,8 @@ from celadon._runtime import coroutines
 from celadon._runtime.handler_threads import must_be_awaited
 
 NOT_SENT = 'a notification could not be sent'
-SENDS = *messages.PRIORITIES, *messages.ALIASES, 'call', 'cast'  # methods of upstream's notifiers and clients
+# methods of upstream's notifiers and clients
+SENDS = *messages.PRIORITIES, *messages.ALIASES, 'call', 'cast'
 
 
 class Sender(endpoints.StandIn):
@@ -87,7 +88,8 @@ class Client(Sender):
 
     def _begin(self, how: str, ctxt: Any, method: str, args: dict[str, Any]) -> Coroutine[Any, Any, Any]:
         upstream = self._upstream
-        if getattr(type(upstream), how, None) is getattr(upstreams.RPCClient, how):  # which does the same
+        if getattr(type(upstream), how, None) is getattr(upstreams.RPCClient, how):
+            # upstream's method does the same
             upstream = upstream.prepare()
         if type(upstream) is not upstreams._CallContext or not _has_our_driver(upstream):
             return _run_in_thread(functools.partial(getattr(upstream, how), ctxt, method, **args))
@@ -106,7 +108,8 @@ class Client(Sender):
         if not _is_in_loop():
             self._upstream.cast(ctxt, method, **args)
             return _Sent()
-        return asyncio.create_task(self._begin('cast', ctxt, method, args))  # a task, because API classes often do not return the result of cast()
+        # a task, because API classes often do not return the result of cast()
+        return asyncio.create_task(self._begin('cast', ctxt, method, args))
 
 
 class Notifier(Sender):

@@ -14,9 +14,11 @@ from celadon._common import greenlets, messages, request_context
 from celadon._common.log import LOG
 from celadon._runtime import handler_threads, transports, watchdog
 
-LOOP: ContextVar[Optional[asyncio.AbstractEventLoop]] = ContextVar('celadon.LOOP', default=None)  # of the server whose method runs in this thread
+# the loop of the server whose method runs in this thread
+LOOP: ContextVar[Optional[asyncio.AbstractEventLoop]] = ContextVar('celadon.LOOP', default=None)
 T = TypeVar('T')
-_pool_size = 0  # the largest executor_thread_pool_size of the driver's transports and servers; 0: none is known
+# the largest executor_thread_pool_size of the driver's transports and servers; 0: none is known
+_pool_size = 0
 
 
 def widen_pool(loop: Any, size: int = 0) -> None:
@@ -88,7 +90,8 @@ def _start_loop() -> asyncio.AbstractEventLoop:
 def _find_loop() -> asyncio.AbstractEventLoop:
     process = transports.here()
     if process.loop is None:
-        with process.loop_lock:  # the threads of a server that starts with a backlog get here concurrently
+        # the threads of a server that starts with a backlog get here concurrently
+        with process.loop_lock:
             if process.loop is None:
                 set_loop(_start_loop())
     assert process.loop

@@ -18,7 +18,8 @@ from celadon import _core
 from celadon._runtime import transports
 
 SIGNALS = signal.SIGTERM, signal.SIGINT
-_stop_events: dict[asyncio.AbstractEventLoop, set[asyncio.Event]] = {}  # an event for each task in stopped()
+# an event for each task in stopped()
+_stop_events: dict[asyncio.AbstractEventLoop, set[asyncio.Event]] = {}
 _forking = threading.local()  # `mask` is the signal mask that the thread had before its fork
 
 
@@ -71,7 +72,8 @@ async def stopped() -> None:
         loop.call_soon_threadsafe(wake_all)
 
     def on_wakeup(number: int) -> None:
-        if signal.getsignal(number) is on_signal or any(event.is_set() for event in waiting):  # the program's handler may have called on_signal()
+        if signal.getsignal(number) is on_signal or any(event.is_set() for event in waiting):
+            # the program's handler may have called on_signal()
             return
         _keep_replacing_handlers(loop)
         on_signal()

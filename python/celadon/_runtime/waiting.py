@@ -60,7 +60,8 @@ class _Station:
     def _watch(self) -> None:
         while True:
             self._kind.wait_readable(_core.port_fileno(self._port), -1)
-            if self.pid != _core.pid():  # a fork's child has this greenlet, too, but what is told is for the parent
+            if self.pid != _core.pid():
+                # a fork's child has this greenlet, too, but what is told is for the parent
                 return
             self._done.extend(_core.done(self._port))
             self._kind.call_soon(self._hub, self._wake)
@@ -73,7 +74,9 @@ class _Station:
                 if waiter:
                     waiter.switch()  # until it waits again, or ends
         finally:
-            if self._done:  # a greenlet has ended with an exception, which is for the hub; the others still go on
+            if self._done:
+                # a greenlet has ended with an exception, which is for the hub; the others still go
+                # on
                 self._kind.call_soon(self._hub, self._wake)
 
     def wait(self, work: _core.Work) -> None:
@@ -81,7 +84,8 @@ class _Station:
         self._waiters[key] = self._find_caller()
         try:
             _core.follow(work, self._port, key)
-            while key in self._waiters:  # the handler of a signal may have waited in between, as the same greenlet
+            # the handler of a signal may have waited in between, as the same greenlet
+            while key in self._waiters:
                 self._hub.switch()
         finally:
             self._waiters.pop(key, None)
@@ -161,9 +165,11 @@ def start_pump(run: Callable[[Take], None]) -> bool:
         except RuntimeError:
             if threading.main_thread().is_alive():
                 raise
-            return False  # a function of atexit may send, though newer Pythons start no thread for it
+            # a function of atexit may send, though newer Pythons start no thread for it
+            return False
         return True
-    is_main = threading.get_native_id() == _core.pid()  # also in a fork's child, where main_thread() is still the parent's
+    # also in a fork's child, where main_thread() is still the parent's
+    is_main = threading.get_native_id() == _core.pid()
     if not is_main and not greenlets.of_caller()[0]:
         return False
 

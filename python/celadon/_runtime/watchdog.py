@@ -24,7 +24,8 @@ from celadon._common.log import LOG
 T = TypeVar('T')
 BLOCK_S = 0.1  # a shorter block is never logged
 BUSY_POLL_S, IDLE_POLL_S = BLOCK_S / 4, 0.2
-EVENTLET_HUB = 'Hub.run.<locals>.async_run()'  # with EVENTLET_HUB=asyncio, this task runs all greenthreads
+# with EVENTLET_HUB=asyncio, this task runs all greenthreads
+EVENTLET_HUB = 'Hub.run.<locals>.async_run()'
 _logged: dict[str, float] = {}  # by name: the seconds of the last block in the log
 _new_watches: dict[int, _queue.SimpleQueue[Watch]] = {}  # by process id
 
@@ -71,7 +72,8 @@ class Watch:
 
     def __init__(self, loop: asyncio.AbstractEventLoop):
         self._loop = weakref.ref(loop)
-        self.suspect: Optional[tuple[int, str]] = None  # the task that was running when the pending callback was posted
+        # the task that was running when the pending callback was posted
+        self.suspect: Optional[tuple[int, str]] = None
         self._thread = threading.get_native_id()  # of the loop; the callback corrects this guess
         self._times = 0.0, 0.0
         self._lasted_s = 0.0
@@ -85,7 +87,8 @@ class Watch:
     def poll(self, elapsed_s: float) -> bool:
         """Returns false if the loop has ended."""
         loop = self._loop()
-        with contextlib.suppress(OSError, RuntimeError):  # no descriptor is left, or the loop was closed meanwhile
+        # no descriptor is left, or the loop was closed meanwhile
+        with contextlib.suppress(OSError, RuntimeError):
             task = _running_task(loop)
             if task and task == self.suspect:
                 self._extend_block(task[1], elapsed_s)
@@ -132,12 +135,14 @@ def watch(loop: Any) -> None:
     if not isinstance(loop, asyncio.AbstractEventLoop) or loop.is_closed() or getattr(loop, 'celadon_watched_by', None) == _core.pid():
         return
     own: _queue.SimpleQueue[Watch] = _queue.SimpleQueue()
-    new = _new_watches.setdefault(_core.pid(), own)  # setdefault() is atomic, and several threads may start loops concurrently
+    # setdefault() is atomic, and several threads may start loops concurrently
+    new = _new_watches.setdefault(_core.pid(), own)
     if new is own:
         try:
             greenlets.start_thread(lambda: _poll_loops(new))
         except RuntimeError:  # there can be no more threads, or the process ends
             del _new_watches[_core.pid()]
             return
-    vars(loop)['celadon_watched_by'] = _core.pid()  # a fork's child has the loop, but not the thread
+    # a fork's child has the loop, but not the thread
+    vars(loop)['celadon_watched_by'] = _core.pid()
     new.put(Watch(loop))

@@ -16,7 +16,8 @@ class SessionCheck:
         self._worker = worker
         self._scope: object = None
         self._used_scopes: Container[object] = ()
-        with contextlib.suppress(Exception):  # no Flask, no application context, or no such extension
+        # no Flask, no application context, or no such extension
+        with contextlib.suppress(Exception):
             sessions = sys.modules['flask'].current_app.extensions['sqlalchemy'].session.registry
             self._scope, self._used_scopes = sessions.scopefunc(), dict.keys(sessions.registry)
 
