@@ -42,7 +42,9 @@ def serve(transport: oslo_messaging.Transport) -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     ended = False
     while not ended:
-        server = oslo_messaging.get_rpc_server(transport, target, [Conductor()], executor='threading')
+        server = oslo_messaging.get_rpc_server(
+            transport, target, [Conductor()], executor='threading'
+        )
         server.start()
         say('ready')
         ended = signal.sigwait(SIGNALS) == signal.SIGTERM
@@ -52,7 +54,9 @@ def serve(transport: oslo_messaging.Transport) -> None:
 
 
 def report(transport: oslo_messaging.Transport, name: str) -> None:
-    client = oslo_messaging.get_rpc_client(transport, oslo_messaging.Target(topic='conductor'), timeout=TIMEOUT_S)
+    client = oslo_messaging.get_rpc_client(
+        transport, oslo_messaging.Target(topic='conductor'), timeout=TIMEOUT_S
+    )
     while True:
         try:
             client.call({}, 'report', name=name)
@@ -63,7 +67,9 @@ def report(transport: oslo_messaging.Transport, name: str) -> None:
 
 
 def keep_busy(transport: oslo_messaging.Transport, callers: int) -> None:
-    client = oslo_messaging.get_rpc_client(transport, oslo_messaging.Target(topic='conductor'), timeout=PATIENT_S)
+    client = oslo_messaging.get_rpc_client(
+        transport, oslo_messaging.Target(topic='conductor'), timeout=PATIENT_S
+    )
     numbers = itertools.count()
 
     def call_on() -> None:
@@ -78,7 +84,9 @@ def keep_busy(transport: oslo_messaging.Transport, callers: int) -> None:
 
 
 def main() -> None:
-    logging.basicConfig(stream=sys.stdout, level=logging.WARNING, format='%(levelname)s %(message)s')
+    logging.basicConfig(
+        stream=sys.stdout, level=logging.WARNING, format='%(levelname)s %(message)s'
+    )
     cfg.CONF([], default_config_files=[])
     transport = oslo_messaging.get_rpc_transport(cfg.CONF, sys.argv[1])
     if len(sys.argv) == 2:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A typical OpenStack agent on eventlet: `agent_1_eventlet.py --config-file agent.conf`. docs/openstack/migrating-from-eventlet.md describes it."""
 import eventlet
+
 eventlet.monkey_patch()
 
 # pylint: disable=wrong-import-position
@@ -13,7 +14,14 @@ from oslo_context.context import RequestContext  # noqa: E402
 from oslo_log import log  # noqa: E402
 from oslo_service import service  # noqa: E402
 
-from agent_api import AGENTS, CONDUCTOR, EXCEPTION_MODULES, Flavor, FlavorNotFound, Serializer  # noqa: E402
+from agent_api import (
+    AGENTS,
+    CONDUCTOR,
+    EXCEPTION_MODULES,
+    Flavor,
+    FlavorNotFound,
+    Serializer,
+)  # noqa: E402
 from instances import CONF, Instances  # noqa: E402
 
 LOG = log.getLogger('agent')
@@ -25,16 +33,33 @@ class Agent:
     def __init__(self) -> None:
         self.instances = Instances()
         self.cores_used = 0
-        self.transport = oslo_messaging.get_rpc_transport(CONF, allowed_remote_exmods=EXCEPTION_MODULES)
+        self.transport = oslo_messaging.get_rpc_transport(
+            CONF, allowed_remote_exmods=EXCEPTION_MODULES
+        )
         self.agents = oslo_messaging.get_rpc_client(self.transport, AGENTS, serializer=Serializer())
-        self.conductor = oslo_messaging.get_rpc_client(self.transport, CONDUCTOR, serializer=Serializer())
-        self.notifier = oslo_messaging.Notifier(oslo_messaging.get_notification_transport(CONF), CONF.host, driver='messagingv2', serializer=Serializer())
+        self.conductor = oslo_messaging.get_rpc_client(
+            self.transport, CONDUCTOR, serializer=Serializer()
+        )
+        self.notifier = oslo_messaging.Notifier(
+            oslo_messaging.get_notification_transport(CONF),
+            CONF.host,
+            driver='messagingv2',
+            serializer=Serializer(),
+        )
 
     def boot(self, ctxt: RequestContext, name: str) -> str:
-        self.notifier.info(ctxt, 'compute.instance.create.start', {'display_name': name, 'host': CONF.host, 'state': 'building'})
+        self.notifier.info(
+            ctxt,
+            'compute.instance.create.start',
+            {'display_name': name, 'host': CONF.host, 'state': 'building'},
+        )
         subprocess.run(['sleep', '0.1'], check=True)  # the hypervisor's part
         self.instances.put(name, 'active')
-        self.notifier.info(ctxt, 'compute.instance.create.end', {'display_name': name, 'host': CONF.host, 'state': 'active'})
+        self.notifier.info(
+            ctxt,
+            'compute.instance.create.end',
+            {'display_name': name, 'host': CONF.host, 'state': 'active'},
+        )
         return 'active'
 
     def state(self, ctxt: RequestContext, name: str) -> Optional[str]:
@@ -68,18 +93,34 @@ class Agent:
         return self.cores_used
 
     def audit(self) -> None:
-        self.notifier.info(RequestContext(), 'compute.audit', {'host': CONF.host, 'instances': self.instances.count()})
+        self.notifier.info(
+            RequestContext(),
+            'compute.audit',
+            {'host': CONF.host, 'instances': self.instances.count()},
+        )
 
 
 class Volumes:
     """Marks the instance of each lost volume as failed."""
+
     filter_rule = oslo_messaging.NotificationFilter(event_type=r'^volume\.lost$')
 
     def __init__(self, instances: Instances) -> None:
         self.instances = instances
 
-    def error(self, ctxt: dict[str, Any], publisher_id: str, event_type: str, payload: dict[str, str], metadata: dict[str, Any]) -> str:
-        return oslo_messaging.NotificationResult.HANDLED if self.instances.mark_failed(payload) else oslo_messaging.NotificationResult.REQUEUE
+    def error(
+        self,
+        ctxt: dict[str, Any],
+        publisher_id: str,
+        event_type: str,
+        payload: dict[str, str],
+        metadata: dict[str, Any],
+    ) -> str:
+        return (
+            oslo_messaging.NotificationResult.HANDLED
+            if self.instances.mark_failed(payload)
+            else oslo_messaging.NotificationResult.REQUEUE
+        )
 
 
 class Service(service.Service):
@@ -88,11 +129,17 @@ class Service(service.Service):
         self.agent = Agent()
 
     def start(self) -> None:
-        self.server = oslo_messaging.get_rpc_server(self.agent.transport, AGENTS(server=CONF.host), [self.agent], serializer=Serializer())
+        self.server = oslo_messaging.get_rpc_server(
+            self.agent.transport, AGENTS(server=CONF.host), [self.agent], serializer=Serializer()
+        )
         # no serializer, whose exception would requeue an event without end
         self.listener = oslo_messaging.get_notification_listener(
-            oslo_messaging.get_notification_transport(CONF), [oslo_messaging.Target(topic='notifications')], [Volumes(self.agent.instances)],
-            pool=CONF.host, allow_requeue=True)
+            oslo_messaging.get_notification_transport(CONF),
+            [oslo_messaging.Target(topic='notifications')],
+            [Volumes(self.agent.instances)],
+            pool=CONF.host,
+            allow_requeue=True,
+        )
         self.listener.start()
         self.server.start()
         self.tg.add_timer_args(CONF.audit_s, self.agent.audit, stop_on_exception=False)

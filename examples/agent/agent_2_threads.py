@@ -26,16 +26,35 @@ class Agent:
     def __init__(self) -> None:
         self.instances = Instances()
         self.cores_used = 0
-        self.transport = oslo_messaging.get_rpc_transport(CONF, allowed_remote_exmods=EXCEPTION_MODULES)
-        self.agents = celadon.awaitable(oslo_messaging.get_rpc_client(self.transport, AGENTS, serializer=Serializer()))
-        self.conductor = celadon.awaitable(oslo_messaging.get_rpc_client(self.transport, CONDUCTOR, serializer=Serializer()))
-        self.notifier = oslo_messaging.Notifier(oslo_messaging.get_notification_transport(CONF), CONF.host, driver='messagingv2', serializer=Serializer())
+        self.transport = oslo_messaging.get_rpc_transport(
+            CONF, allowed_remote_exmods=EXCEPTION_MODULES
+        )
+        self.agents = celadon.awaitable(
+            oslo_messaging.get_rpc_client(self.transport, AGENTS, serializer=Serializer())
+        )
+        self.conductor = celadon.awaitable(
+            oslo_messaging.get_rpc_client(self.transport, CONDUCTOR, serializer=Serializer())
+        )
+        self.notifier = oslo_messaging.Notifier(
+            oslo_messaging.get_notification_transport(CONF),
+            CONF.host,
+            driver='messagingv2',
+            serializer=Serializer(),
+        )
 
     def boot(self, ctxt: RequestContext, name: str) -> str:
-        self.notifier.info(ctxt, 'compute.instance.create.start', {'display_name': name, 'host': CONF.host, 'state': 'building'})
+        self.notifier.info(
+            ctxt,
+            'compute.instance.create.start',
+            {'display_name': name, 'host': CONF.host, 'state': 'building'},
+        )
         subprocess.run(['sleep', '0.1'], check=True)  # the hypervisor's part
         self.instances.put(name, 'active')
-        self.notifier.info(ctxt, 'compute.instance.create.end', {'display_name': name, 'host': CONF.host, 'state': 'active'})
+        self.notifier.info(
+            ctxt,
+            'compute.instance.create.end',
+            {'display_name': name, 'host': CONF.host, 'state': 'active'},
+        )
         return 'active'
 
     def state(self, ctxt: RequestContext, name: str) -> Optional[str]:
@@ -72,20 +91,36 @@ class Agent:
         while True:
             time.sleep(CONF.audit_s)
             try:
-                self.notifier.info(RequestContext(), 'compute.audit', {'host': CONF.host, 'instances': self.instances.count()})
+                self.notifier.info(
+                    RequestContext(),
+                    'compute.audit',
+                    {'host': CONF.host, 'instances': self.instances.count()},
+                )
             except Exception:  # else the thread would end
                 LOG.exception('an audit has failed')
 
 
 class Volumes:
     """Marks the instance of each lost volume as failed."""
+
     filter_rule = oslo_messaging.NotificationFilter(event_type=r'^volume\.lost$')
 
     def __init__(self, instances: Instances) -> None:
         self.instances = instances
 
-    def error(self, ctxt: dict[str, Any], publisher_id: str, event_type: str, payload: dict[str, str], metadata: dict[str, Any]) -> str:
-        return oslo_messaging.NotificationResult.HANDLED if self.instances.mark_failed(payload) else oslo_messaging.NotificationResult.REQUEUE
+    def error(
+        self,
+        ctxt: dict[str, Any],
+        publisher_id: str,
+        event_type: str,
+        payload: dict[str, str],
+        metadata: dict[str, Any],
+    ) -> str:
+        return (
+            oslo_messaging.NotificationResult.HANDLED
+            if self.instances.mark_failed(payload)
+            else oslo_messaging.NotificationResult.REQUEUE
+        )
 
 
 def main() -> None:
@@ -100,13 +135,19 @@ def main() -> None:
     threading.Thread(target=agent.audit, daemon=True).start()
     # no serializer, whose exception would requeue an event without end
     listener = oslo_messaging.get_notification_listener(
-        oslo_messaging.get_notification_transport(CONF), [oslo_messaging.Target(topic='notifications')], [Volumes(agent.instances)],
-        pool=CONF.host, allow_requeue=True)
+        oslo_messaging.get_notification_transport(CONF),
+        [oslo_messaging.Target(topic='notifications')],
+        [Volumes(agent.instances)],
+        pool=CONF.host,
+        allow_requeue=True,
+    )
     listener.start()
     ended = False
     while not ended:
         CONF.reload_config_files()
-        server = oslo_messaging.get_rpc_server(agent.transport, AGENTS(server=CONF.host), [agent], serializer=Serializer())
+        server = oslo_messaging.get_rpc_server(
+            agent.transport, AGENTS(server=CONF.host), [agent], serializer=Serializer()
+        )
         server.start()
         print('ready', flush=True)
         ended = signals.recv(1)[0] == signal.SIGTERM

@@ -27,12 +27,20 @@ class Agent:
         self.notifier = bus.notifier(CONF.host, serializer=Serializer())
 
     async def boot(self, ctxt: RequestContext, name: str) -> str:
-        await self.notifier.info(ctxt, 'compute.instance.create.start', {'display_name': name, 'host': CONF.host, 'state': 'building'})
+        await self.notifier.info(
+            ctxt,
+            'compute.instance.create.start',
+            {'display_name': name, 'host': CONF.host, 'state': 'building'},
+        )
         hypervisor = await asyncio.create_subprocess_exec('sleep', '0.1')
         if await hypervisor.wait() != 0:
             raise RuntimeError('the hypervisor has failed')
         await asyncio.to_thread(self.instances.put, name, 'active')
-        await self.notifier.info(ctxt, 'compute.instance.create.end', {'display_name': name, 'host': CONF.host, 'state': 'active'})
+        await self.notifier.info(
+            ctxt,
+            'compute.instance.create.end',
+            {'display_name': name, 'host': CONF.host, 'state': 'active'},
+        )
         return 'active'
 
     async def state(self, ctxt: RequestContext, name: str) -> Optional[str]:
@@ -69,16 +77,24 @@ class Agent:
         while True:
             await asyncio.sleep(CONF.audit_s)
             try:
-                await self.notifier.info(RequestContext(), 'compute.audit', {'host': CONF.host, 'instances': await asyncio.to_thread(self.instances.count)})
+                await self.notifier.info(
+                    RequestContext(),
+                    'compute.audit',
+                    {'host': CONF.host, 'instances': await asyncio.to_thread(self.instances.count)},
+                )
             except Exception:  # else the task would end
                 LOG.exception('an audit has failed')
 
     async def hear_of_volumes(self) -> None:
         """Mark the instance of each lost volume as failed."""
-        async for event in self.bus.notifications(pool=CONF.host, priorities=['error'], auto_ack=False):
+        async for event in self.bus.notifications(
+            pool=CONF.host, priorities=['error'], auto_ack=False
+        ):
             try:
                 async with event.process(requeue=True):
-                    if event.event_type == 'volume.lost' and not await asyncio.to_thread(self.instances.mark_failed, event.payload):
+                    if event.event_type == 'volume.lost' and not await asyncio.to_thread(
+                        self.instances.mark_failed, event.payload
+                    ):
                         event.requeue()
             except Exception:  # else the loop would end
                 LOG.exception('an event has failed')

@@ -23,10 +23,16 @@ class FlavorNotFound(Exception):
 
 class Serializer(oslo_messaging.Serializer):
     def serialize_entity(self, ctxt: RequestContext, entity: Any) -> Any:
-        return {'agent.flavor': dataclasses.asdict(entity)} if isinstance(entity, Flavor) else entity
+        return (
+            {'agent.flavor': dataclasses.asdict(entity)} if isinstance(entity, Flavor) else entity
+        )
 
     def deserialize_entity(self, ctxt: RequestContext, entity: Any) -> Any:
-        return Flavor(**entity['agent.flavor']) if isinstance(entity, dict) and 'agent.flavor' in entity else entity
+        return (
+            Flavor(**entity['agent.flavor'])
+            if isinstance(entity, dict) and 'agent.flavor' in entity
+            else entity
+        )
 
     def serialize_context(self, ctxt: RequestContext) -> dict[str, Any]:
         return ctxt.to_dict()

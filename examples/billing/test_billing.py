@@ -15,7 +15,9 @@ class PaymentTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_payment_gets_an_invoice(self) -> None:
         await billing.on_paid(Message(PAYMENT), self.bus)
-        self.bus.publish.assert_awaited_once_with('invoice.issued', PAYMENT, exchange='shop', headers=mock.ANY, message_id='invoice-17')
+        self.bus.publish.assert_awaited_once_with(
+            'invoice.issued', PAYMENT, exchange='shop', headers=mock.ANY, message_id='invoice-17'
+        )
 
     async def test_a_payment_without_an_amount_is_rejected(self) -> None:
         with self.assertRaisesRegex(Reject, 'amount'):

@@ -28,7 +28,9 @@ def report_payment(order: int) -> None:
     """Publish an event. The key depends only on the payment, so a client may repeat its request."""
     headers = {'Content-Type': 'application/json', 'Idempotency-Key': f'order-{order}-paid'}
     try:
-        with closing(http.client.HTTPConnection('127.0.0.1', BRIDGE_PORT, timeout=SEND_S)) as bridge:
+        with closing(
+            http.client.HTTPConnection('127.0.0.1', BRIDGE_PORT, timeout=SEND_S)
+        ) as bridge:
             bridge.request('POST', '/payments', json.dumps({'order': order}), headers)
             status = bridge.getresponse().status
     except (OSError, http.client.HTTPException) as error:
@@ -41,7 +43,8 @@ def report_payment(order: int) -> None:
 def book(order: int = Body(embed=True), idempotency_key: str = Header()) -> None:
     """Receive an event. The bridge acknowledges the event after a 200, retries it after a 500, and dead-letters it after a 422.
 
-    One transaction stores the key and the booking, so a crash keeps both or neither. A duplicate gets a 200 too."""
+    One transaction stores the key and the booking, so a crash keeps both or neither. A duplicate gets a 200 too.
+    """
     with closing(sqlite3.connect(DATABASE)) as database, database:
         if database.execute('INSERT OR IGNORE INTO handled VALUES (?)', [idempotency_key]).rowcount:
             database.execute('INSERT INTO bookings VALUES (?)', [order])

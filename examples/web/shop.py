@@ -36,11 +36,23 @@ class WorkerCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         stats = self._worker.stats()
-        yield GaugeMetricFamily('shop_worker_running', 'Whether the worker has started, and is not stopping.', stats.running)
-        yield GaugeMetricFamily('shop_worker_stalled', 'Whether failing or hanging events hold every handler.', stats.stalled)
+        yield GaugeMetricFamily(
+            'shop_worker_running',
+            'Whether the worker has started, and is not stopping.',
+            stats.running,
+        )
+        yield GaugeMetricFamily(
+            'shop_worker_stalled',
+            'Whether failing or hanging events hold every handler.',
+            stats.stalled,
+        )
         yield CounterMetricFamily('shop_worker_handled', 'Successful attempts.', stats.handled)
         yield CounterMetricFamily('shop_worker_retried', 'Failed attempts.', stats.retried)
-        yield CounterMetricFamily('shop_worker_dead_lettered', 'Events that were moved to the dead-letter queue.', stats.dead_lettered)
+        yield CounterMetricFamily(
+            'shop_worker_dead_lettered',
+            'Events that were moved to the dead-letter queue.',
+            stats.dead_lettered,
+        )
 
 
 @contextlib.asynccontextmanager
@@ -87,4 +99,6 @@ async def check_liveness() -> None:
 
 @app.get('/metrics')
 async def read_metrics() -> Response:
-    return Response(generate_latest(app.state.registry), headers={'Content-Type': CONTENT_TYPE_LATEST})
+    return Response(
+        generate_latest(app.state.registry), headers={'Content-Type': CONTENT_TYPE_LATEST}
+    )

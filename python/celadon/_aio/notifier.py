@@ -20,6 +20,7 @@ from celadon._runtime.handler_threads import must_be_awaited
 @dataclasses.dataclass(frozen=True)
 class Notifier:
     """Sends notifications: `await notifier.info({}, 'order.paid', {'order': 7})`. Bus.notifier() creates a notifier."""
+
     bus: Owner
     publisher_id: str
     exchange: Optional[str] = None
@@ -34,7 +35,14 @@ class Notifier:
 
     def prepare(self, *, publisher_id: str = AS_IT_IS, retry: Optional[int] = AS_IT_IS) -> Notifier:
         """A copy of the notifier with other options. `retry` is how often to retry connecting; None: without a limit."""
-        return dataclasses.replace(self, **{name: value for name, value in locals().items() if name != 'self' and value is not AS_IT_IS})
+        return dataclasses.replace(
+            self,
+            **{
+                name: value
+                for name, value in locals().items()
+                if name != 'self' and value is not AS_IT_IS
+            },
+        )
 
     @must_be_awaited
     async def notify(self, priority: str, ctxt: Any, event_type: str, payload: Any) -> None:
@@ -42,18 +50,42 @@ class Notifier:
 
         `priority` is audit, debug, info, warn, error, critical or sample. `ctxt` is a dict, or has a to_dict() method. `payload` is a JSON value.
 
-        Keys of the context that name credentials are not sent; docs/python/asyncio.md lists them."""
+        Keys of the context that name credentials are not sent; docs/python/asyncio.md lists them.
+        """
         priority = ALIASES.get(priority, priority)
         if priority not in PRIORITIES:
-            raise ValueError(f'priority {describe_value(priority)} is not one of {", ".join(PRIORITIES)}')
+            raise ValueError(
+                f'priority {describe_value(priority)} is not one of {", ".join(PRIORITIES)}'
+            )
         payload = self.serializer.serialize_entity(ctxt, payload)
-        public = messages.without_credentials(messages.members(self.serializer.serialize_context(ctxt)))
-        text = messages.write({'message_id': str(uuid.uuid4()), 'publisher_id': self.publisher_id, 'event_type': event_type,
-                                'priority': priority.upper(), 'payload': payload,
-                                'timestamp': datetime.datetime.now(datetime.timezone.utc).replace(tzinfo=None).isoformat(' ', 'microseconds')}, public)
+        public = messages.without_credentials(
+            messages.members(self.serializer.serialize_context(ctxt))
+        )
+        text = messages.write(
+            {
+                'message_id': str(uuid.uuid4()),
+                'publisher_id': self.publisher_id,
+                'event_type': event_type,
+                'priority': priority.upper(),
+                'payload': payload,
+                'timestamp': datetime.datetime.now(datetime.timezone.utc)
+                .replace(tzinfo=None)
+                .isoformat(' ', 'microseconds'),
+            },
+            public,
+        )
         for topic, version in itertools.product(self.topics, self.bus.defaults.versions):
-            await self.bus._use().send(lambda transport, topic=topic, version=version: _core.notify(  # type: ignore[misc]
-                transport, self.exchange or self.bus.exchange, topic, priority, text, version, messages.retries(self.retry)))
+            await self.bus._use().send(
+                lambda transport, topic=topic, version=version: _core.notify(  # type: ignore[misc]
+                    transport,
+                    self.exchange or self.bus.exchange,
+                    topic,
+                    priority,
+                    text,
+                    version,
+                    messages.retries(self.retry),
+                )
+            )
 
     @must_be_awaited
     async def audit(self, ctxt: Any, event_type: str, payload: Any) -> None:

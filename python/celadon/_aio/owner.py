@@ -16,4 +16,5 @@ class Owner(Protocol):
     defaults: messages.Defaults
     exchange: str
 
-    def _use(self) -> loops.Link: ...
+    def _use(self) -> loops.Link:
+        ...

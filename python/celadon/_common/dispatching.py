@@ -28,7 +28,9 @@ def _parse(version: str) -> Optional[list[int]]:
 
 def check_version(version: Optional[str]) -> None:
     if version is not None and not (isinstance(version, str) and _parse(version)):
-        raise ValueError(f'version {describe_value(version)}: write it as "major.minor", such as "1.2"')
+        raise ValueError(
+            f'version {describe_value(version)}: write it as "major.minor", such as "1.2"'
+        )
 
 
 @functools.lru_cache(VERSIONS_MAX)
@@ -44,7 +46,9 @@ class Target:
 
     `version` is "major.minor": an endpoint of version 1.3 accepts requests of 1.0 to 1.3. An endpoint without a version has version 1.0.
 
-    An endpoint accepts the requests of its `namespace` and its `legacy_namespaces`. Client.prepare() explains the other fields."""
+    An endpoint accepts the requests of its `namespace` and its `legacy_namespaces`. Client.prepare() explains the other fields.
+    """
+
     exchange: Optional[str] = None
     topic: Optional[str] = None
     namespace: Optional[str] = None
@@ -65,8 +69,14 @@ Target.__module__ = 'celadon._dispatch'  # see _released_names.py
 
 def make_target(topic: Any, **given: Optional[str]) -> Target:
     """From the name of a topic, or from a Target of celadon.aio or oslo.messaging. The `given` fields that are not None take precedence."""
-    fields = {name: getattr(topic, name) for name in ADDRESS} if all(hasattr(topic, name) for name in ADDRESS) else {'topic': topic}
-    return Target(**{**fields, **{name: value for name, value in given.items() if value is not None}})
+    fields = (
+        {name: getattr(topic, name) for name in ADDRESS}
+        if all(hasattr(topic, name) for name in ADDRESS)
+        else {'topic': topic}
+    )
+    return Target(
+        **{**fields, **{name: value for name, value in given.items() if value is not None}}
+    )
 
 
 class Refused(Exception):
@@ -87,7 +97,10 @@ class Ping:
 def _takes(endpoint: object, namespace: Optional[str], version: str) -> bool:
     target = getattr(endpoint, 'target', None) or Target()
     # the first attribute is oslo.messaging's
-    namespaces = getattr(target, 'accepted_namespaces', None) or (target.namespace, *(target.legacy_namespaces or ()))
+    namespaces = getattr(target, 'accepted_namespaces', None) or (
+        target.namespace,
+        *(target.legacy_namespaces or ()),
+    )
     return namespace in namespaces and is_compatible(target.version or FIRST_VERSION, version)
 
 
@@ -97,27 +110,36 @@ def check_endpoint(endpoint: object) -> None:
         _takes(endpoint, None, FIRST_VERSION)
     except (AttributeError, TypeError):
         target = describe_value(getattr(endpoint, 'target', None))
-        raise TypeError(f'{type(endpoint).__name__}.target={target}: expected None, or a Target whose version is a string. '
-                        'This attribute selects the requests of an endpoint, so rename it if it has another purpose') from None
+        raise TypeError(
+            f'{type(endpoint).__name__}.target={target}: expected None, or a Target whose version is a string. '
+            'This attribute selects the requests of an endpoint, so rename it if it has another purpose'
+        ) from None
 
 
 def find(endpoints: Sequence[object], message: dict[str, Any]) -> Callable[..., Any]:
     """The first endpoint's method that a request is for. Raises Refused."""
     name, version = message['method'], message.get('version') or FIRST_VERSION
-    taking = [endpoint for endpoint in endpoints if _takes(endpoint, message.get('namespace'), version)]
+    taking = [
+        endpoint for endpoint in endpoints if _takes(endpoint, message.get('namespace'), version)
+    ]
     for endpoint in taking:
         method = None if name.startswith('_') else getattr(endpoint, name, None)
         if callable(method):
             return method  # type: ignore[no-any-return]
     if taking:
         raise Refused('NoSuchMethod', f'Endpoint does not support RPC method {name}')
-    raise Refused('UnsupportedVersion', f'Endpoint does not support RPC version {version}. Attempted method: {name}')
+    raise Refused(
+        'UnsupportedVersion',
+        f'Endpoint does not support RPC version {version}. Attempted method: {name}',
+    )
 
 
 def traceback_of(error: BaseException) -> Optional[TracebackType]:
     """From the method on that has failed: how it was called says nothing."""
     where = error.__traceback__
-    while where and where.tb_next and where.tb_frame.f_globals.get('__name__', '').startswith(CALLERS):
+    while (
+        where and where.tb_next and where.tb_frame.f_globals.get('__name__', '').startswith(CALLERS)
+    ):
         where = where.tb_next
     return where
 
@@ -125,7 +147,11 @@ def traceback_of(error: BaseException) -> Optional[TracebackType]:
 def describe(error: BaseException) -> str:
     """A failure as it is sent, whatever the exception is made of."""
     kind = type(error)
-    name, module = (error.class_name, 'oslo_messaging.rpc.dispatcher') if isinstance(error, Refused) else (kind.__name__, kind.__module__)
+    name, module = (
+        (error.class_name, 'oslo_messaging.rpc.dispatcher')
+        if isinstance(error, Refused)
+        else (kind.__name__, kind.__module__)
+    )
     if name.endswith(REMOTE) and module.endswith(REMOTE):
         name, module = name.removesuffix(REMOTE), module.removesuffix(REMOTE)
     about = {'class': name, 'module': module, 'message': '<exception str() failed>', 'tb': []}

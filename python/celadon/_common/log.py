@@ -23,7 +23,9 @@ def _print_error(template: object) -> None:
     """The line's arguments and its exception are left out, because the failing filter may have had to mask them."""
     with contextlib.suppress(Exception):  # stderr may be closed
         if logging.raiseExceptions:
-            sys.stderr.write(f'--- Logging error ---\n{traceback.format_exc(chain=False)}Message: {template!r}\n')
+            sys.stderr.write(
+                f'--- Logging error ---\n{traceback.format_exc(chain=False)}Message: {template!r}\n'
+            )
 
 
 def _guard(method: str) -> Callable[..., None]:
@@ -38,4 +40,7 @@ def _guard(method: str) -> Callable[..., None]:
 
 class LOG:
     """The logger's methods, which never raise."""
-    debug, info, warning, error, exception, log = map(_guard, ('debug', 'info', 'warning', 'error', 'exception', 'log'))
+
+    debug, info, warning, error, exception, log = map(
+        _guard, ('debug', 'info', 'warning', 'error', 'exception', 'log')
+    )

@@ -56,7 +56,8 @@ def _spell(value: Any) -> str:
 
 def _belongs_in_url(conf: cfg.ConfigOpts, name: str) -> bool:
     """The URL repeats no default of the library, because the mere presence of an option can select upstream's slower reconnect schedule.
-    An option without such a default may be unsupported, which deserves a warning only if the service has set the option."""
+    An option without such a default may be unsupported, which deserves a warning only if the service has set the option.
+    """
     value = conf[GROUP][name]
     if value in (None, ''):
         return False
@@ -66,7 +67,11 @@ def _belongs_in_url(conf: cfg.ConfigOpts, name: str) -> bool:
 
 
 def _set_options(conf: cfg.ConfigOpts, options: list[cfg.Opt]) -> dict[str, str]:
-    return {option.dest: _spell(conf[GROUP][option.dest]) for option in options if _belongs_in_url(conf, option.dest)}
+    return {
+        option.dest: _spell(conf[GROUP][option.dest])
+        for option in options
+        if _belongs_in_url(conf, option.dest)
+    }
 
 
 # a service has a transport for RPC and one for notifications, mostly with the same options
@@ -82,7 +87,9 @@ def _understood(options: dict[str, str]) -> dict[str, str]:
     while len(heeded) > before:  # some need others, which may come later
         before = len(heeded)
         for name in list(problems):
-            problem = _core.check_url(f'rabbit://localhost/?{urlencode({**heeded, name: options[name]})}')
+            problem = _core.check_url(
+                f'rabbit://localhost/?{urlencode({**heeded, name: options[name]})}'
+            )
             if problem:
                 problems[name] = problem
             else:
@@ -129,10 +136,17 @@ def read(conf: cfg.ConfigOpts, url: TransportURL) -> tuple[Any, str]:
 
 def warn_of_inherited_credentials(url: TransportURL) -> None:
     """The same URL would fail after a switch back to oslo.messaging's driver."""
-    heirs = [host.hostname for at, host in enumerate(url.hosts) if host.username is None and any(before.username for before in url.hosts[:at])]
+    heirs = [
+        host.hostname
+        for at, host in enumerate(url.hosts)
+        if host.username is None and any(before.username for before in url.hosts[:at])
+    ]
     if heirs:
-        LOG.warning("transport_url: these hosts inherit the user and password of an earlier host: %s. oslo.messaging's own driver logs in to them "
-                    'as guest, so repeat the credentials before each host', ', '.join(heirs))
+        LOG.warning(
+            "transport_url: these hosts inherit the user and password of an earlier host: %s. oslo.messaging's own driver logs in to them "
+            'as guest, so repeat the credentials before each host',
+            ', '.join(heirs),
+        )
 
 
 def read_pool_size(conf: cfg.ConfigOpts) -> int:
@@ -146,20 +160,30 @@ def _warn_of_telemetry(conf: cfg.ConfigOpts) -> None:
     for kind in 'metrics', 'tracing':
         group, switch = f'oslo_messaging_{kind}', f'{kind}_enabled'
         try:
-            conf.register_opts(getattr(importlib.import_module(f'oslo_messaging._{kind}.client'), group), group=group)
+            conf.register_opts(
+                getattr(importlib.import_module(f'oslo_messaging._{kind}.client'), group),
+                group=group,
+            )
         except (ImportError, AttributeError):  # this oslo.messaging has no such options
             continue
         if conf[group][switch]:
-            _warn(f'{switch} (celadon.aio has no {kind}; use oslo.messaging with the driver instead)', group)
+            _warn(
+                f'{switch} (celadon.aio has no {kind}; use oslo.messaging with the driver instead)',
+                group,
+            )
 
 
 def _parse_urls(conf: cfg.ConfigOpts, url: Optional[str]) -> list[TransportURL]:
     """The URLs for RPC and for notifications. The errors of oslo.config and oslo.messaging quote the URL, or a part of its password."""
     try:
-        return [TransportURL.parse(conf, own) for own in (url, url or conf[NOTIFICATIONS].transport_url)]
+        return [
+            TransportURL.parse(conf, own) for own in (url, url or conf[NOTIFICATIONS].transport_url)
+        ]
     except (ValueError, cfg.Error):
-        raise ValueError('transport_url cannot be parsed: write one URL, such as rabbit://user:password@host1:5672,user:password@host2:5672/vhost, '
-                         'and the special characters of a password as %XX') from None
+        raise ValueError(
+            'transport_url cannot be parsed: write one URL, such as rabbit://user:password@host1:5672,user:password@host2:5672/vhost, '
+            'and the special characters of a password as %XX'
+        ) from None
 
 
 def read_service(conf: cfg.ConfigOpts, url: Optional[str]) -> tuple[str, str, messages.Defaults]:
@@ -173,9 +197,16 @@ def read_service(conf: cfg.ConfigOpts, url: Optional[str]) -> tuple[str, str, me
     drivers = list(dict.fromkeys(told.driver))
     unknown = [name for name in drivers if name not in VERSIONS and name != 'noop']
     if unknown:
-        _warn(f'driver = {", ".join(unknown)} (supported: noop, {", ".join(VERSIONS)})', NOTIFICATIONS)
+        _warn(
+            f'driver = {", ".join(unknown)} (supported: noop, {", ".join(VERSIONS)})', NOTIFICATIONS
+        )
     defaults = messages.Defaults(
-        exchange=conf.control_exchange, timeout=conf.rpc_response_timeout, threads=conf.executor_thread_pool_size, topics=told.topics, retry=told.retry,
-        versions=[VERSIONS[name] for name in drivers or ['messagingv2'] if name in VERSIONS])
+        exchange=conf.control_exchange,
+        timeout=conf.rpc_response_timeout,
+        threads=conf.executor_thread_pool_size,
+        topics=told.topics,
+        retry=told.retry,
+        versions=[VERSIONS[name] for name in drivers or ['messagingv2'] if name in VERSIONS],
+    )
     urls = [read(conf, parsed)[1] for parsed in _parse_urls(conf, url)]
     return urls[0], urls[1], defaults

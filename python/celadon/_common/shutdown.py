@@ -10,7 +10,8 @@ EVENTS_MAX = 10_000  # whose requeues are counted
 
 class Shutdown:
     """A listener that closes after each batch looks like a shutdown in every round. But a process that keeps receiving an event that it has
-    requeued is not shutting down. The flag `redelivered` cannot show that, because another process may have requeued the event."""
+    requeued is not shutting down. The flag `redelivered` cannot show that, because another process may have requeued the event.
+    """
 
     def __init__(self) -> None:
         self.is_signalled = False  # stopped() has received a signal

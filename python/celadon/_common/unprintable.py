@@ -12,7 +12,9 @@ from typing import Optional
 from celadon._common.masking import describe_error
 
 
-def exc_info(error: BaseException) -> tuple[type[BaseException], BaseException, Optional[TracebackType]]:
+def exc_info(
+    error: BaseException,
+) -> tuple[type[BaseException], BaseException, Optional[TracebackType]]:
     """Log with `exc_info=exc_info(error)`. Logging tests the truth value of a bare exception, which can be false, or can raise."""
     return type(error), error, error.__traceback__
 

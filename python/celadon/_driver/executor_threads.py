@@ -25,20 +25,32 @@ def count(server: Any) -> int:
 def replace_green_executor(server: Any, name: str) -> None:
     """Without monkey patching, eventlet's executor would start its greenthreads in a thread whose hub never runs."""
     if getattr(server, 'executor_type', None) == 'eventlet' and not greenlets.is_eventlet():
-        LOG.warning("%s was created with executor='eventlet', but eventlet has not patched this process. It uses executor='threading' instead", name)
+        LOG.warning(
+            "%s was created with executor='eventlet', but eventlet has not patched this process. It uses executor='threading' instead",
+            name,
+        )
         server._work_executor = futurist.ThreadPoolExecutor(count(server))
 
 
 def are_threads(server: Any) -> bool:
     """And not greenthreads, or something of the program's own."""
-    return (not greenlets.of_process() and hasattr(server, '_process_incoming') and
-            isinstance(getattr(server, '_work_executor', None), futurist.ThreadPoolExecutor))
+    return (
+        not greenlets.of_process()
+        and hasattr(server, '_process_incoming')
+        and isinstance(getattr(server, '_work_executor', None), futurist.ThreadPoolExecutor)
+    )
 
 
 class Workers:
     """None is there before the first message. From then on, another one is started whenever all are busy."""
 
-    def __init__(self, server: Any, made_of: Callable[[_core.Arrival, str], object], number: int, lose_executor: Callable[[], None]):
+    def __init__(
+        self,
+        server: Any,
+        made_of: Callable[[_core.Arrival, str], object],
+        number: int,
+        lose_executor: Callable[[], None],
+    ):
         self._handle = server._process_incoming
         self._executor = server._work_executor
         self._made_of = made_of

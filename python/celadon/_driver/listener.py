@@ -38,18 +38,30 @@ class _Reminder(transports.Receiver):
             self.flush()
 
     def flush(self) -> None:
-        LOG.error('%s no longer consumes messages, because its executor or the main thread has ended. Messages stay in the queue, and calls time out. '
-                  'Restart the service', self._name)
+        LOG.error(
+            '%s no longer consumes messages, because its executor or the main thread has ended. Messages stay in the queue, and calls time out. '
+            'Restart the service',
+            self._name,
+        )
         self.due = time.monotonic() + self._interval
         self._interval = min(2 * self._interval, REMIND_S_MAX)
 
 
 class Listener(base.Listener, transports.Receiver):
     """Hands what comes to an upstream server. `begin(transport, concurrency, number, inbox)` starts the library's."""
+
     __module__ = 'celadon.oslo'
 
-    def __init__(self, name: str, url: str, begin: Callable[[_core.Transport, int, int, Optional[_core.Inbox]], _core.Work],
-                 made_of: type[Incoming], batch_size: int, batch_timeout: Optional[float], prefetch_size: int):
+    def __init__(
+        self,
+        name: str,
+        url: str,
+        begin: Callable[[_core.Transport, int, int, Optional[_core.Inbox]], _core.Work],
+        made_of: type[Incoming],
+        batch_size: int,
+        batch_timeout: Optional[float],
+        prefetch_size: int,
+    ):
         super().__init__(batch_size, batch_timeout, prefetch_size)
         self._name = name  # for the log
         self._url = url
@@ -93,12 +105,16 @@ class Listener(base.Listener, transports.Receiver):
             concurrency = max(concurrency, BATCHES_AT_ONCE * self.batch_size)
         number = self._process.add_receiver(self)
         if self.batch_size == 1 and executor_threads.are_threads(self._upstream):
-            self._workers = executor_threads.Workers(self._upstream, self._made_of, number, self._lose_executor)
+            self._workers = executor_threads.Workers(
+                self._upstream, self._made_of, number, self._lose_executor
+            )
         inbox = self._workers.inbox if self._workers else None
         try:
             # the transport stays open until this listener has been cleaned up
             transport = self._process.transport(self._url, self)
-            self._server = waiting.wait(self._begin(transport, min(concurrency, CONCURRENCY_MAX), number, inbox))
+            self._server = waiting.wait(
+                self._begin(transport, min(concurrency, CONCURRENCY_MAX), number, inbox)
+            )
         except BaseException as error:
             if self._workers:
                 self._workers.stop()
@@ -174,7 +190,9 @@ class Listener(base.Listener, transports.Receiver):
                     self._start_server()
                 except oslo_messaging.MessagingException as error:
                     if str(error) != told:
-                        LOG.warning('a server cannot reopen its deleted bus file; retrying: %s', error)
+                        LOG.warning(
+                            'a server cannot reopen its deleted bus file; retrying: %s', error
+                        )
                     told = str(error)
                 else:
                     LOG.warning('a server consumes again, from a new bus file: %s', self._url)
@@ -192,7 +210,9 @@ class Listener(base.Listener, transports.Receiver):
 
     def cleanup(self) -> None:
         if endpoints.would_wait_for_itself(self.dispatcher):
-            raise RuntimeError('a coroutine cannot wait for the end of its own server: use `await asyncio.to_thread(server.wait)`')
+            raise RuntimeError(
+                'a coroutine cannot wait for the end of its own server: use `await asyncio.to_thread(server.wait)`'
+            )
         server, self._server = self._server, None
         if not self._is_inherited():
             self._release_server(server)

@@ -20,16 +20,26 @@ from celadon._common import decorators, greenlets
 from celadon._common.masking import describe_value
 
 F = TypeVar('F', bound=Callable[..., Awaitable[Any]])
-_queues: weakref.WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str], asyncio.Lock] = weakref.WeakValueDictionary()
+_queues: weakref.WeakValueDictionary[
+    tuple[asyncio.AbstractEventLoop, str], asyncio.Lock
+] = weakref.WeakValueDictionary()
 
 
 @contextlib.asynccontextmanager
-async def lock(name: str, lock_file_prefix: Optional[str] = None, external: bool = False, lock_path: Optional[str] = None, *,
-               fair: bool = False) -> AsyncIterator[None]:
+async def lock(
+    name: str,
+    lock_file_prefix: Optional[str] = None,
+    external: bool = False,
+    lock_path: Optional[str] = None,
+    *,
+    fair: bool = False,
+) -> AsyncIterator[None]:
     """`async with celadon.lock('resources'):` holds the same lock as `with lockutils.lock('resources'):`. Other coroutines run while it waits.
 
-    The arguments are those of oslo.concurrency's lockutils.lock(). With `external`, a file in `lock_path` also excludes other processes."""
+    The arguments are those of oslo.concurrency's lockutils.lock(). With `external`, a file in `lock_path` also excludes other processes.
+    """
     from oslo_concurrency import lockutils  # here, since celadon.aio needs no oslo package
+
     loop = asyncio.get_running_loop()
     queue = _queues.setdefault((loop, name), asyncio.Lock())
     acquired: Future[None] = Future()
@@ -55,7 +65,9 @@ async def lock(name: str, lock_file_prefix: Optional[str] = None, external: bool
         if kind:  # Thread.start() waits, which eventlet's hub on asyncio does not allow
             kind.spawn(run, hold)
         else:
-            threading.Thread(target=run, args=[hold], name=f'celadon-lock-{name}', daemon=True).start()
+            threading.Thread(
+                target=run, args=[hold], name=f'celadon-lock-{name}', daemon=True
+            ).start()
     except BaseException:
         queue.release()
         raise
@@ -66,12 +78,21 @@ async def lock(name: str, lock_file_prefix: Optional[str] = None, external: bool
         done.set()
 
 
-def synchronized(name: str, lock_file_prefix: Optional[str] = None, external: bool = False, lock_path: Optional[str] = None, *,
-                 fair: bool = False) -> Callable[[F], F]:
+def synchronized(
+    name: str,
+    lock_file_prefix: Optional[str] = None,
+    external: bool = False,
+    lock_path: Optional[str] = None,
+    *,
+    fair: bool = False,
+) -> Callable[[F], F]:
     """@lockutils.synchronized for an `async def`: the coroutine holds lock(name) until it returns. A plain function raises TypeError."""
+
     def decorate(function: F) -> F:
         if not inspect.iscoroutinefunction(function) and not decorators.layers(function):
-            raise TypeError(f'{describe_value(function)} is not an `async def`: use @lockutils.synchronized for a plain function')
+            raise TypeError(
+                f'{describe_value(function)} is not an `async def`: use @lockutils.synchronized for a plain function'
+            )
 
         @functools.wraps(function)
         async def locked(*arguments: Any, **named: Any) -> Any:

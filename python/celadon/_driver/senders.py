@@ -41,7 +41,9 @@ def _has_our_driver(upstream: Any) -> bool:
 
 def _is_in_loop() -> bool:
     """With greenlets, the running loop may belong to another greenlet of this thread."""
-    return asyncio._get_running_loop() is not None and (not greenlets.of_process() or asyncio.current_task() is not None)
+    return asyncio._get_running_loop() is not None and (
+        not greenlets.of_process() or asyncio.current_task() is not None
+    )
 
 
 async def _run_in_thread(send: Callable[[], Any]) -> Any:
@@ -86,7 +88,9 @@ class _Serializer(endpoints.StandIn):
 class Client(Sender):
     """A client, or what its prepare() returns."""
 
-    def _begin(self, how: str, ctxt: Any, method: str, args: dict[str, Any]) -> Coroutine[Any, Any, Any]:
+    def _begin(
+        self, how: str, ctxt: Any, method: str, args: dict[str, Any]
+    ) -> Coroutine[Any, Any, Any]:
         upstream = self._upstream
         if getattr(type(upstream), how, None) is getattr(upstreams.RPCClient, how):
             # upstream's method does the same
@@ -98,7 +102,11 @@ class Client(Sender):
         driver = transport._driver = _Driver(transport._driver)
         getattr(context, how)(ctxt, method, **args)
         assert driver.sending
-        return driver.sending.finish(functools.partial(upstream.serializer.deserialize_entity, ctxt) if how == 'call' else None)
+        return driver.sending.finish(
+            functools.partial(upstream.serializer.deserialize_entity, ctxt)
+            if how == 'call'
+            else None
+        )
 
     @must_be_awaited
     async def call(self, ctxt: Any, method: str, **args: Any) -> Any:
@@ -119,9 +127,13 @@ class Notifier(Sender):
         value = super().__getattr__(name)
         return functools.partial(self._notify, value) if name in SENDS else value
 
-    def _notify(self, notify: Callable[..., None], *arguments: Any, **named: Any) -> Awaitable[None]:
+    def _notify(
+        self, notify: Callable[..., None], *arguments: Any, **named: Any
+    ) -> Awaitable[None]:
         if not _has_our_driver(self._upstream) and _is_in_loop():
-            return asyncio.create_task(_run_in_thread(functools.partial(notify, *arguments, **named)))
+            return asyncio.create_task(
+                _run_in_thread(functools.partial(notify, *arguments, **named))
+            )
         begun: list[Sending] = []
         before = AWAITED.set(begun)
         try:
@@ -138,6 +150,8 @@ class Notifier(Sender):
         return _Sent()
 
     async def _finish(self, begun: list[Sending]) -> None:
-        for error in await asyncio.gather(*(sending.finish() for sending in begun), return_exceptions=True):
+        for error in await asyncio.gather(
+            *(sending.finish() for sending in begun), return_exceptions=True
+        ):
             if error is not None:
                 LOG.error(NOT_SENT, exc_info=error)

@@ -27,7 +27,9 @@ def widen_pool(loop: Any, size: int = 0) -> None:
         loop.set_default_executor(ThreadPoolExecutor(thread_name_prefix='asyncio'))
     executor: Any = getattr(loop, '_default_executor', None)
     if getattr(executor, '_thread_name_prefix', None) == 'asyncio':
-        executor._max_workers = max(executor._max_workers, size or _pool_size or messages.Defaults.threads)
+        executor._max_workers = max(
+            executor._max_workers, size or _pool_size or messages.Defaults.threads
+        )
 
 
 def note_pool_size(size: int) -> None:
@@ -55,11 +57,14 @@ def _run(loop: asyncio.AbstractEventLoop) -> None:
         try:
             loop.run_forever()
         except (SystemExit, KeyboardInterrupt):
-            LOG.exception('a coroutine raised SystemExit or KeyboardInterrupt; the event loop keeps running')
+            LOG.exception(
+                'a coroutine raised SystemExit or KeyboardInterrupt; the event loop keeps running'
+            )
 
 
 class _GreenLoop(asyncio.SelectorEventLoop):
     """An event loop in a greenlet. Python 3.14's wrap_future() and to_thread() mistake all greenlets of a thread for the loop, and do not wake it."""
+
     _greenlet = None
 
     def run_forever(self) -> None:
@@ -129,7 +134,8 @@ def submit(awaitable: Awaitable[T]) -> Future[T]:
     Within a handler of a celadon.aio server or worker, the awaitable runs on the bus's event loop. Elsewhere it runs on the loop of set_loop(), or by
     default on a loop that Celadon starts.
 
-    Python's Future.result() returns None for an exception whose len() is 0. Check Future.exception() as well, or use wait()."""
+    Python's Future.result() returns None for an exception whose len() is 0. Check Future.exception() as well, or use wait().
+    """
     request_context.isolate()
     handler_threads.forget_send(awaitable)
     return asyncio.run_coroutine_threadsafe(settle(awaitable), LOOP.get() or _find_loop())
@@ -138,7 +144,8 @@ def submit(awaitable: Awaitable[T]) -> Future[T]:
 def wait(awaitable: Awaitable[T]) -> T:
     """Run an awaitable from a plain function, and return its result. The calling thread or greenthread blocks.
 
-    The awaitable runs as with submit(), and its exception is raised here. In a coroutine, wait() raises RuntimeError."""
+    The awaitable runs as with submit(), and its exception is raised here. In a coroutine, wait() raises RuntimeError.
+    """
     try:
         running = asyncio.get_running_loop()
     except RuntimeError:

@@ -42,7 +42,9 @@ def _detach_child() -> None:
     _restore_signals()
 
 
-os.register_at_fork(before=_block_signals, after_in_parent=_restore_signals, after_in_child=_detach_child)
+os.register_at_fork(
+    before=_block_signals, after_in_parent=_restore_signals, after_in_child=_detach_child
+)
 
 
 def _keep_replacing_handlers(loop: asyncio.AbstractEventLoop) -> None:

@@ -108,8 +108,12 @@ class Watch:
         limit_s = 2 * (_logged[name] + IDLE_POLL_S) if name in _logged else BLOCK_S
         if self._blamed_s >= limit_s and not self._blocker:
             self._blocker, _logged[name] = name, self._lasted_s
-            _warn(self._loop(), '%s blocks its event loop, which stops all coroutines. Write `await asyncio.to_thread(…)` for a blocking call, or '
-                  '`await celadon.awaitable(…).call(…)` for a client of oslo.messaging', name)
+            _warn(
+                self._loop(),
+                '%s blocks its event loop, which stops all coroutines. Write `await asyncio.to_thread(…)` for a blocking call, or '
+                '`await celadon.awaitable(…).call(…)` for a client of oslo.messaging',
+                name,
+            )
 
     def _end_block(self) -> None:
         name, lasted_s = self._blocker, self._lasted_s
@@ -117,7 +121,9 @@ class Watch:
         self._lasted_s = self._blamed_s = 0
         if name:
             _logged[name] = lasted_s
-            _warn(self._loop(), '%s has released its event loop after at least %.1f s', name, lasted_s)
+            _warn(
+                self._loop(), '%s has released its event loop after at least %.1f s', name, lasted_s
+            )
 
 
 def _poll_loops(new: _queue.SimpleQueue[Watch]) -> None:
@@ -125,14 +131,25 @@ def _poll_loops(new: _queue.SimpleQueue[Watch]) -> None:
     while True:
         begun = time.monotonic()
         with contextlib.suppress(_queue.Empty):
-            watches.append(new.get(timeout=min((BUSY_POLL_S if watch.suspect else IDLE_POLL_S for watch in watches), default=None)))
+            watches.append(
+                new.get(
+                    timeout=min(
+                        (BUSY_POLL_S if watch.suspect else IDLE_POLL_S for watch in watches),
+                        default=None,
+                    )
+                )
+            )
         elapsed_s = time.monotonic() - begun
         watches = [watch for watch in watches if watch.poll(elapsed_s)]
 
 
 def watch(loop: Any) -> None:
     """Log the tasks that block this loop."""
-    if not isinstance(loop, asyncio.AbstractEventLoop) or loop.is_closed() or getattr(loop, 'celadon_watched_by', None) == _core.pid():
+    if (
+        not isinstance(loop, asyncio.AbstractEventLoop)
+        or loop.is_closed()
+        or getattr(loop, 'celadon_watched_by', None) == _core.pid()
+    ):
         return
     own: _queue.SimpleQueue[Watch] = _queue.SimpleQueue()
     # setdefault() is atomic, and several threads may start loops concurrently

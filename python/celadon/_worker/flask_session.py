@@ -24,6 +24,9 @@ class SessionCheck:
     def warn_if_shared(self) -> None:
         if self._scope in self._used_scopes:
             self._used_scopes = ()
-            LOG.warning("WORKER-CONTEXT-SHARED the handlers of the %s inherit one db.session with Flask's application context. If they use that "
-                        "session, they lose each other's writes: put `with app.app_context():` into the handler, and start the worker outside "
-                        'that context, as in "Flask" of docs/python/frameworks.md', self._worker)
+            LOG.warning(
+                "WORKER-CONTEXT-SHARED the handlers of the %s inherit one db.session with Flask's application context. If they use that "
+                "session, they lose each other's writes: put `with app.app_context():` into the handler, and start the worker outside "
+                'that context, as in "Flask" of docs/python/frameworks.md',
+                self._worker,
+            )
