@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Services as a cloud has them, in plain oslo.messaging. `make demo-deaf` runs them.
 
-    compute-service.py URL             a conductor, which says whom it has heard; SIGHUP reloads it, SIGTERM stops it
-    compute-service.py URL compute-1   a compute that reports to it each second, and says whether it was answered
-    compute-service.py URL 100         100 callers that keep it busy, and say "asked N" and "answered N" of each call"""
+    compute-service.py URL             a conductor, which says whom it has heard; SIGHUP reloads
+                                       it, SIGTERM stops it
+    compute-service.py URL compute-1   a compute that reports to it each second, and says
+                                       whether it was answered
+    compute-service.py URL 100         100 callers that keep it busy, and say "asked N" and
+                                       "answered N" of each call
+"""
 import itertools
 import logging
 import os
@@ -36,7 +40,8 @@ class Conductor:
 
 
 def serve(transport: oslo_messaging.Transport) -> None:
-    """Reload and stop as gently as oslo.messaging can: stop(), then wait() for as long as that takes."""
+    """Reload and stop as gently as oslo.messaging can: stop(), then wait() for as long as that
+    takes."""
     target = oslo_messaging.Target(topic='conductor', server='conductor-1')
     # before there are other threads, so that only sigwait() gets them
     signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An inventory in memory, for trying worker.c and worker.py: `worker-api.py PORT`. It rejects a name that starts with "bad" with HTTP 422."""
+"""An inventory in memory, for trying worker.c and worker.py: `worker-api.py PORT`. It rejects a
+name that starts with "bad" with HTTP 422."""
 import json
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A typical OpenStack agent on eventlet: `agent_1_eventlet.py --config-file agent.conf`. docs/openstack/migrating-from-eventlet.md describes it."""
+"""A typical OpenStack agent on eventlet: `agent_1_eventlet.py --config-file agent.conf`.
+docs/openstack/migrating-from-eventlet.md describes it."""
 import eventlet
 
 eventlet.monkey_patch()
@@ -14,14 +15,14 @@ from oslo_context.context import RequestContext  # noqa: E402
 from oslo_log import log  # noqa: E402
 from oslo_service import service  # noqa: E402
 
-from agent_api import (
+from agent_api import (  # noqa: E402
     AGENTS,
     CONDUCTOR,
     EXCEPTION_MODULES,
     Flavor,
     FlavorNotFound,
     Serializer,
-)  # noqa: E402
+)
 from instances import CONF, Instances  # noqa: E402
 
 LOG = log.getLogger('agent')
@@ -76,7 +77,8 @@ class Agent:
     @oslo_messaging.expected_exceptions(FlavorNotFound)
     @lockutils.synchronized('cores')
     def claim(self, ctxt: RequestContext, flavor: str) -> Flavor:
-        """Reserve the cores of a flavor. Without the lock, a concurrent update would be lost while the conductor is called."""
+        """Reserve the cores of a flavor. Without the lock, a concurrent update would be lost while
+        the conductor is called."""
         used = self.cores_used
         try:
             found = self.conductor.call(ctxt, 'get_flavor', name=flavor)

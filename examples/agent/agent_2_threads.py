@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The same agent with threads, on Celadon's driver. The methods that call other services are coroutines."""
+"""The same agent with threads, on Celadon's driver. The methods that call other services are
+coroutines."""
 import asyncio
 import signal
 import socket
@@ -71,7 +72,8 @@ class Agent:
     @oslo_messaging.expected_exceptions(FlavorNotFound)
     @celadon.synchronized('cores')
     async def claim(self, ctxt: RequestContext, flavor: str) -> Flavor:
-        """Reserve the cores of a flavor. Without the lock, a concurrent update would be lost while the conductor is called."""
+        """Reserve the cores of a flavor. Without the lock, a concurrent update would be lost while
+        the conductor is called."""
         used = self.cores_used
         try:
             found = await self.conductor.call(ctxt, 'get_flavor', name=flavor)

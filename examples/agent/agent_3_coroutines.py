@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The same agent, all coroutines: one thread waits for everything, but for the two libraries that block."""
+"""The same agent, all coroutines: one thread waits for everything, but for the two libraries that
+block."""
 import asyncio
 import signal
 from typing import Optional
@@ -57,7 +58,8 @@ class Agent:
     @oslo_messaging.expected_exceptions(FlavorNotFound)
     @celadon.synchronized('cores')
     async def claim(self, ctxt: RequestContext, flavor: str) -> Flavor:
-        """Reserve the cores of a flavor. Without the lock, a concurrent update would be lost while the conductor is called."""
+        """Reserve the cores of a flavor. Without the lock, a concurrent update would be lost while
+        the conductor is called."""
         used = self.cores_used
         try:
             found = await self.conductor.call(ctxt, 'get_flavor', name=flavor)

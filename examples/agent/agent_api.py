@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the agents share with their conductor and their callers: targets, an object, an exception and a serializer. No step changes this file."""
+"""What the agents share with their conductor and their callers: targets, an object, an exception
+and a serializer. No step changes this file."""
 import dataclasses
 from typing import Any
 

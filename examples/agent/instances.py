@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The options of the three agents, and their instances: a database with memcached as its cache. Every method here blocks its thread."""
+"""The options of the three agents, and their instances: a database with memcached as its cache.
+Every method here blocks its thread."""
 import sqlite3
 import time
 from typing import Any, Optional
@@ -45,7 +46,8 @@ class Instances:
         self._ask_cache('delete', name)
 
     def mark_failed(self, payload: Any) -> bool:
-        """Mark the instance that an event names. Returns False, after a pause, if the event must be requeued."""
+        """Mark the instance that an event names. Returns False, after a pause, if the event must be
+        requeued."""
         try:
             self.put(payload['instance'], 'error')
         except (

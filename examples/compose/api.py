@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The API of compose.yaml: `api.py [HOST PORT]`. It prints each request, and rejects a body without the word "order" with HTTP 422."""
+"""The API of compose.yaml: `api.py [HOST PORT]`. It prints each request, and rejects a body without
+the word "order" with HTTP 422."""
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 

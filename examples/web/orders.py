@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A FastAPI service that sends and receives events without an AMQP client. The script `run` starts the service and its bridge (orders.yaml).
+"""A FastAPI service that sends and receives events without an AMQP client. The script `run` starts
+the service and its bridge (orders.yaml).
 
     curl -X POST http://127.0.0.1:8000/orders/7/paid
     curl http://127.0.0.1:8000/bookings
@@ -41,10 +42,11 @@ def report_payment(order: int) -> None:
 
 @app.post('/events/paid')
 def book(order: int = Body(embed=True), idempotency_key: str = Header()) -> None:
-    """Receive an event. The bridge acknowledges the event after a 200, retries it after a 500, and dead-letters it after a 422.
+    """Receive an event. The bridge acknowledges the event after a 200, retries it after a 500, and
+    dead-letters it after a 422.
 
-    One transaction stores the key and the booking, so a crash keeps both or neither. A duplicate gets a 200 too.
-    """
+    One transaction stores the key and the booking, so a crash keeps both or neither. A duplicate
+    gets a 200 too."""
     with closing(sqlite3.connect(DATABASE)) as database, database:
         if database.execute('INSERT OR IGNORE INTO handled VALUES (?)', [idempotency_key]).rowcount:
             database.execute('INSERT INTO bookings VALUES (?)', [order])

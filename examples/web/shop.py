@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A FastAPI application that publishes and consumes events in its own process. Prefer orders.py, which needs no AMQP client.
+"""A FastAPI application that publishes and consumes events in its own process. Prefer orders.py,
+which needs no AMQP client.
 
     TRANSPORT_URL=rabbit://guest:guest@127.0.0.1/ python3 -m uvicorn shop:app
     curl -X POST http://127.0.0.1:8000/orders/7/paid
 
-It also needs prometheus_client. Failed events wait in the queue shop-payments.retry, and rejected events in shop-payments.dead.
+It also needs prometheus_client. Failed events wait in the queue shop-payments.retry, and rejected
+events in shop-payments.dead.
 
-uvicorn handles SIGTERM, so the service runs with signals=False. uvicorn exits only after the startup and all requests have ended,
-so neither may wait for the broker without a limit."""
+uvicorn handles SIGTERM, so the service runs with signals=False. uvicorn exits only after the
+startup and all requests have ended, so neither may wait for the broker without a limit."""
 import asyncio
 import contextlib
 import os

@@ -19,7 +19,8 @@ from celadon._runtime.handler_threads import must_be_awaited
 
 @dataclasses.dataclass(frozen=True)
 class Notifier:
-    """Sends notifications: `await notifier.info({}, 'order.paid', {'order': 7})`. Bus.notifier() creates a notifier."""
+    """Sends notifications: `await notifier.info({}, 'order.paid', {'order': 7})`. Bus.notifier()
+    creates a notifier."""
 
     bus: Owner
     publisher_id: str
@@ -34,7 +35,8 @@ class Notifier:
         checks.times('retry', self.retry)
 
     def prepare(self, *, publisher_id: str = AS_IT_IS, retry: Optional[int] = AS_IT_IS) -> Notifier:
-        """A copy of the notifier with other options. `retry` is how often to retry connecting; None: without a limit."""
+        """A copy of the notifier with other options. `retry` is how often to retry connecting;
+        None: without a limit."""
         return dataclasses.replace(
             self,
             **{
@@ -46,9 +48,11 @@ class Notifier:
 
     @must_be_awaited
     async def notify(self, priority: str, ctxt: Any, event_type: str, payload: Any) -> None:
-        """Send a notification. Returns when the broker has confirmed it, or raises MessageDeliveryFailure.
+        """Send a notification. Returns when the broker has confirmed it, or raises
+        MessageDeliveryFailure.
 
-        `priority` is audit, debug, info, warn, error, critical or sample. `ctxt` is a dict, or has a to_dict() method. `payload` is a JSON value.
+        `priority` is audit, debug, info, warn, error, critical or sample. `ctxt` is a dict, or has
+        a to_dict() method. `payload` is a JSON value.
 
         Keys of the context that name credentials are not sent; docs/python/asyncio.md lists them.
         """

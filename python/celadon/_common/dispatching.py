@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Finds the method that a request is for, and describes a failure to its caller: both as oslo.messaging does."""
+"""Finds the method that a request is for, and describes a failure to its caller: both as
+oslo.messaging does."""
 # The annotations are evaluated, because get_type_hints(Target) finds no names in Target.__module__.
 import contextlib
 import functools
@@ -42,12 +43,14 @@ def is_compatible(own: str, wanted: str) -> bool:
 
 @dataclass(frozen=True)
 class Target:
-    """The address of requests. As the attribute `target` of an endpoint, it selects the requests that the endpoint accepts.
+    """The address of requests. As the attribute `target` of an endpoint, it selects the requests
+    that the endpoint accepts.
 
-    `version` is "major.minor": an endpoint of version 1.3 accepts requests of 1.0 to 1.3. An endpoint without a version has version 1.0.
+    `version` is "major.minor": an endpoint of version 1.3 accepts requests of 1.0 to 1.3. An
+    endpoint without a version has version 1.0.
 
-    An endpoint accepts the requests of its `namespace` and its `legacy_namespaces`. Client.prepare() explains the other fields.
-    """
+    An endpoint accepts the requests of its `namespace` and its `legacy_namespaces`.
+    Client.prepare() explains the other fields."""
 
     exchange: Optional[str] = None
     topic: Optional[str] = None
@@ -68,7 +71,8 @@ Target.__module__ = 'celadon._dispatch'  # see _released_names.py
 
 
 def make_target(topic: Any, **given: Optional[str]) -> Target:
-    """From the name of a topic, or from a Target of celadon.aio or oslo.messaging. The `given` fields that are not None take precedence."""
+    """From the name of a topic, or from a Target of celadon.aio or oslo.messaging. The `given`
+    fields that are not None take precedence."""
     fields = (
         {name: getattr(topic, name) for name in ADDRESS}
         if all(hasattr(topic, name) for name in ADDRESS)
@@ -105,14 +109,16 @@ def _takes(endpoint: object, namespace: Optional[str], version: str) -> bool:
 
 
 def check_endpoint(endpoint: object) -> None:
-    """Refuse an endpoint for which find() would fail, because its attribute `target` means something else."""
+    """Refuse an endpoint for which find() would fail, because its attribute `target` means
+    something else."""
     try:
         _takes(endpoint, None, FIRST_VERSION)
     except (AttributeError, TypeError):
         target = describe_value(getattr(endpoint, 'target', None))
         raise TypeError(
-            f'{type(endpoint).__name__}.target={target}: expected None, or a Target whose version is a string. '
-            'This attribute selects the requests of an endpoint, so rename it if it has another purpose'
+            f'{type(endpoint).__name__}.target={target}: expected None, or a Target whose version '
+            'is a string. This attribute selects the requests of an endpoint, so rename it if it '
+            'has another purpose'
         ) from None
 
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The package's way to the logger `celadon`.
 
-Python's logging catches the errors of a formatter, but not those of a filter, such as for a missing request id. Such an error would end the thread
-that receives all messages, or skip the code that settles an event."""
+Python's logging catches the errors of a formatter, but not those of a filter, such as for a missing
+request id. Such an error would end the thread that receives all messages, or skip the code that
+settles an event."""
 from __future__ import annotations
 
 import contextlib
@@ -15,12 +16,14 @@ from typing import Any
 from celadon._common import masking, unprintable  # noqa: F401; they add the logger's filters
 
 _LOGGER = logging.getLogger('celadon')
-# A record names the line that has called LOG. A program's own class of loggers may not know this option.
+# A record names the line that has called LOG. A program's own class of loggers may not know this
+# option.
 _CALLER = {'stacklevel': 2} if type(_LOGGER) is logging.Logger else {}
 
 
 def _print_error(template: object) -> None:
-    """The line's arguments and its exception are left out, because the failing filter may have had to mask them."""
+    """The line's arguments and its exception are left out, because the failing filter may have had
+    to mask them."""
     with contextlib.suppress(Exception):  # stderr may be closed
         if logging.raiseExceptions:
             sys.stderr.write(

@@ -21,7 +21,8 @@ from celadon._common.log import LOG
 GROUP = 'oslo_messaging_rabbit'
 NOTIFICATIONS = 'oslo_messaging_notifications'
 VERSIONS = {'messaging': 1, 'messagingv2': 2}  # of notifications, by the driver that sends them
-# The defaults of lib/driver/options.c. They stay as they are when oslo.messaging changes its own defaults.
+# The defaults of lib/driver/options.c. They stay as they are when oslo.messaging changes its own
+# defaults.
 LIBRARY_DEFAULTS = {
     'amqp_auto_delete': False,
     'amqp_durable_queues': False,
@@ -55,9 +56,9 @@ def _spell(value: Any) -> str:
 
 
 def _belongs_in_url(conf: cfg.ConfigOpts, name: str) -> bool:
-    """The URL repeats no default of the library, because the mere presence of an option can select upstream's slower reconnect schedule.
-    An option without such a default may be unsupported, which deserves a warning only if the service has set the option.
-    """
+    """The URL repeats no default of the library, because the mere presence of an option can select
+    upstream's slower reconnect schedule. An option without such a default may be unsupported, which
+    deserves a warning only if the service has set the option."""
     value = conf[GROUP][name]
     if value in (None, ''):
         return False
@@ -101,7 +102,8 @@ def _understood(options: dict[str, str]) -> dict[str, str]:
 
 
 def _share_locks(conf: cfg.ConfigOpts) -> None:
-    """Processes of one program number their queues under a lock of oslo.concurrency's. The library learns by a variable where that is."""
+    """Processes of one program number their queues under a lock of oslo.concurrency's. The library
+    learns by a variable where that is."""
     path = getattr(getattr(conf, 'oslo_concurrency', None), 'lock_path', None)
     if path:
         # who only notifies needs no such lock; others are told when they do
@@ -122,7 +124,8 @@ def _read_rabbit(conf: cfg.ConfigOpts, url: TransportURL) -> dict[str, str]:
 
 
 def read(conf: cfg.ConfigOpts, url: TransportURL) -> tuple[Any, str]:
-    """The transport's `conf`, as callers see it, and the library's URL. `celadon` alone is `celadon+rabbit`."""
+    """The transport's `conf`, as callers see it, and the library's URL. `celadon` alone is
+    `celadon+rabbit`."""
     scheme = url.transport.removeprefix('celadon').removeprefix('+') or 'rabbit'
     query = _read_rabbit(conf, url) if scheme == 'rabbit' else url.query
     text = str(TransportURL(conf, scheme, url.virtual_host, url.hosts, query))
@@ -143,8 +146,9 @@ def warn_of_inherited_credentials(url: TransportURL) -> None:
     ]
     if heirs:
         LOG.warning(
-            "transport_url: these hosts inherit the user and password of an earlier host: %s. oslo.messaging's own driver logs in to them "
-            'as guest, so repeat the credentials before each host',
+            'transport_url: these hosts inherit the user and password of an earlier host: %s. '
+            "oslo.messaging's own driver logs in to them as guest, so repeat the credentials "
+            'before each host',
             ', '.join(heirs),
         )
 
@@ -156,7 +160,8 @@ def read_pool_size(conf: cfg.ConfigOpts) -> int:
 
 
 def _warn_of_telemetry(conf: cfg.ConfigOpts) -> None:
-    """Metrics and tracing are in oslo.messaging's clients and servers, which celadon.aio does not use."""
+    """Metrics and tracing are in oslo.messaging's clients and servers, which celadon.aio does not
+    use."""
     for kind in 'metrics', 'tracing':
         group, switch = f'oslo_messaging_{kind}', f'{kind}_enabled'
         try:
@@ -174,21 +179,23 @@ def _warn_of_telemetry(conf: cfg.ConfigOpts) -> None:
 
 
 def _parse_urls(conf: cfg.ConfigOpts, url: Optional[str]) -> list[TransportURL]:
-    """The URLs for RPC and for notifications. The errors of oslo.config and oslo.messaging quote the URL, or a part of its password."""
+    """The URLs for RPC and for notifications. The errors of oslo.config and oslo.messaging quote
+    the URL, or a part of its password."""
     try:
         return [
             TransportURL.parse(conf, own) for own in (url, url or conf[NOTIFICATIONS].transport_url)
         ]
     except (ValueError, cfg.Error):
         raise ValueError(
-            'transport_url cannot be parsed: write one URL, such as rabbit://user:password@host1:5672,user:password@host2:5672/vhost, '
-            'and the special characters of a password as %XX'
+            'transport_url cannot be parsed: write one URL, such as '
+            'rabbit://user:password@host1:5672,user:password@host2:5672/vhost, and the special '
+            'characters of a password as %XX'
         ) from None
 
 
 def read_service(conf: cfg.ConfigOpts, url: Optional[str]) -> tuple[str, str, messages.Defaults]:
-    """What celadon.aio needs of a service's configuration: the library's URLs for RPC and for notifications, and the defaults. `url` comes before the
-    service's own."""
+    """What celadon.aio needs of a service's configuration: the library's URLs for RPC and for
+    notifications, and the defaults. `url` comes before the service's own."""
     for group, options in opts.list_opts():
         if group in (None, NOTIFICATIONS):
             conf.register_opts(options, group=group)

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Gives each coroutine its own current request context, from which oslo.log takes the request id.
 
-oslo.context keeps the current context in a thread-local variable, which all coroutines of an event loop would share. A context variable is separate
-for each thread, greenlet and task, so it can replace the thread-local variable for the whole process. oslo.context is never imported here."""
+oslo.context keeps the current context in a thread-local variable, which all coroutines of an event
+loop would share. A context variable is separate for each thread, greenlet and task, so it can
+replace the thread-local variable for the whole process. oslo.context is never imported here."""
 from __future__ import annotations
 
 import sys
@@ -32,7 +33,8 @@ class _Store:
 
 
 def isolate() -> None:
-    """Call this before a task is created: the task inherits the caller's request context, and its changes reach no other task."""
+    """Call this before a task is created: the task inherits the caller's request context, and its
+    changes reach no other task."""
     module: Any = sys.modules.get('oslo_context.context')
     store = getattr(module, '_request_store', None)
     if store is None or isinstance(store, ContextVar):

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Exceptions whose traceback Python cannot print, for example because their __getattr__() raises KeyError.
+"""Exceptions whose traceback Python cannot print, for example because their __getattr__() raises
+KeyError.
 
-Logging such an exception raises another exception, in the code that was about to reply to a request or to settle an event."""
+Logging such an exception raises another exception, in the code that was about to reply to a request
+or to settle an event."""
 from __future__ import annotations
 
 import logging
@@ -15,7 +17,8 @@ from celadon._common.masking import describe_error
 def exc_info(
     error: BaseException,
 ) -> tuple[type[BaseException], BaseException, Optional[TracebackType]]:
-    """Log with `exc_info=exc_info(error)`. Logging tests the truth value of a bare exception, which can be false, or can raise."""
+    """Log with `exc_info=exc_info(error)`. Logging tests the truth value of a bare exception, which
+    can be false, or can raise."""
     return type(error), error, error.__traceback__
 
 

@@ -71,7 +71,8 @@ class Sending:
         return read(result) if read else result
 
 
-# Notifications that are not waited for when they are sent, because a coroutine awaits them afterwards. None: they are waited for.
+# Notifications that are not waited for when they are sent, because a coroutine awaits them
+# afterwards. None: they are waited for.
 AWAITED: ContextVar[Optional[list[Sending]]] = ContextVar('celadon.AWAITED', default=None)
 
 
@@ -93,7 +94,8 @@ class Driver(base.BaseDriver):
         super().__init__(conf, url, default_exchange, allowed_remote_exmods)
         rabbit = conf.oslo_messaging_rabbit if self._library_url.startswith('rabbit:') else None
         self.prefetch_size = rabbit.rabbit_qos_prefetch_count if rabbit else 0
-        # Whether a listener declares the queues of senders. The library does so by itself where they are not as they are by default.
+        # Whether a listener declares the queues of senders. The library does so by itself where
+        # they are not as they are by default.
         self._declares = not rabbit or not any(
             getattr(rabbit, name, False) for name in messages.QUEUE_OPTIONS
         )

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The threads of an upstream server's executor, which take messages from the library themselves and handle them.
+"""The threads of an upstream server's executor, which take messages from the library themselves and
+handle them.
 
-An executor is usually given each message by another thread. Handing it over costs more than all else that the driver does."""
+An executor is usually given each message by another thread. Handing it over costs more than all
+else that the driver does."""
 from __future__ import annotations
 
 import threading
@@ -18,15 +20,18 @@ WORKERS = 64  # of a server that does not say how many it has
 
 
 def count(server: Any) -> int:
-    """How many messages an upstream server can handle at once: what is more waits in the queue, for other servers too."""
+    """How many messages an upstream server can handle at once: what is more waits in the queue, for
+    other servers too."""
     return getattr(getattr(server, '_work_executor', None), '_max_workers', None) or WORKERS
 
 
 def replace_green_executor(server: Any, name: str) -> None:
-    """Without monkey patching, eventlet's executor would start its greenthreads in a thread whose hub never runs."""
+    """Without monkey patching, eventlet's executor would start its greenthreads in a thread whose
+    hub never runs."""
     if getattr(server, 'executor_type', None) == 'eventlet' and not greenlets.is_eventlet():
         LOG.warning(
-            "%s was created with executor='eventlet', but eventlet has not patched this process. It uses executor='threading' instead",
+            "%s was created with executor='eventlet', but eventlet has not patched this process. "
+            "It uses executor='threading' instead",
             name,
         )
         server._work_executor = futurist.ThreadPoolExecutor(count(server))
@@ -42,7 +47,8 @@ def are_threads(server: Any) -> bool:
 
 
 class Workers:
-    """None is there before the first message. From then on, another one is started whenever all are busy."""
+    """None is there before the first message. From then on, another one is started whenever all are
+    busy."""
 
     def __init__(
         self,
@@ -59,7 +65,8 @@ class Workers:
         self.inbox = _core.inbox(number)
 
     def add(self) -> bool:
-        """Start one more, if there may be one. This is for the thread that takes all other arrivals: it would cost a worker its turn.
+        """Start one more, if there may be one. This is for the thread that takes all other
+        arrivals: it would cost a worker its turn.
 
         False: the system has no more threads, so this has to be tried again."""
         if self._count >= self._executor._max_workers:
@@ -79,7 +86,8 @@ class Workers:
         return True
 
     def refuse_rest(self) -> None:
-        """The server has stopped. If it has no thread, those who wait for an answer hear that there is none."""
+        """The server has stopped. If it has no thread, those who wait for an answer hear that there
+        is none."""
         while not self._count and _core.take_from(self.inbox):
             pass
 
@@ -99,7 +107,8 @@ class Workers:
                 LOG.exception('a received message could not be handled')
 
     def _handle_next(self) -> bool:
-        """False: there is none. When this returns, nobody has a reference to it: without an answer by now, it is answered as an error."""
+        """False: there is none. When this returns, nobody has a reference to it: without an answer
+        by now, it is answered as an error."""
         taken = _core.take_from(self.inbox)
         if taken:
             _, arrival, text = taken

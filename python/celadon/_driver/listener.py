@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The driver's listener, which connects a server or listener of the library to an upstream server."""
+"""The driver's listener, which connects a server or listener of the library to an upstream
+server."""
 from __future__ import annotations
 
 import atexit
@@ -28,7 +29,8 @@ REMIND_S, REMIND_S_MAX = 5, 60
 
 
 class _Reminder(transports.Receiver):
-    """Repeats an error until its server is stopped: a single line is far back in the log when an operator looks for the cause of timeouts."""
+    """Repeats an error until its server is stopped: a single line is far back in the log when an
+    operator looks for the cause of timeouts."""
 
     def __init__(self, name: str):
         self._name = name
@@ -39,8 +41,8 @@ class _Reminder(transports.Receiver):
 
     def flush(self) -> None:
         LOG.error(
-            '%s no longer consumes messages, because its executor or the main thread has ended. Messages stay in the queue, and calls time out. '
-            'Restart the service',
+            '%s no longer consumes messages, because its executor or the main thread has ended. '
+            'Messages stay in the queue, and calls time out. Restart the service',
             self._name,
         )
         self.due = time.monotonic() + self._interval
@@ -48,7 +50,8 @@ class _Reminder(transports.Receiver):
 
 
 class Listener(base.Listener, transports.Receiver):
-    """Hands what comes to an upstream server. `begin(transport, concurrency, number, inbox)` starts the library's."""
+    """Hands what comes to an upstream server. `begin(transport, concurrency, number, inbox)` starts
+    the library's."""
 
     __module__ = 'celadon.oslo'
 
@@ -132,7 +135,8 @@ class Listener(base.Listener, transports.Receiver):
             self._stopping = _core.stop(self._server)
 
     def _exit(self) -> None:
-        """The main thread has ended, and futurist is about to end all executors. The process lives on while any executor's thread is busy."""
+        """The main thread has ended, and futurist is about to end all executors. The process lives
+        on while any executor's thread is busy."""
         self._lose_executor()
         if self._workers:
             self._workers.stop()
@@ -172,7 +176,8 @@ class Listener(base.Listener, transports.Receiver):
         self._process.release(self._url, self)
 
     def _move_to_new_bus(self) -> None:
-        """The file of the bus was deleted. Upstream has no way to tell its server, so the library's is replaced without its knowing."""
+        """The file of the bus was deleted. Upstream has no way to tell its server, so the library's
+        is replaced without its knowing."""
         with self._changing:
             if self._is_over:
                 return
@@ -211,7 +216,8 @@ class Listener(base.Listener, transports.Receiver):
     def cleanup(self) -> None:
         if endpoints.would_wait_for_itself(self.dispatcher):
             raise RuntimeError(
-                'a coroutine cannot wait for the end of its own server: use `await asyncio.to_thread(server.wait)`'
+                'a coroutine cannot wait for the end of its own server: use '
+                '`await asyncio.to_thread(server.wait)`'
             )
         server, self._server = self._server, None
         if not self._is_inherited():

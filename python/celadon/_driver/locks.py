@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The locks of oslo.concurrency for coroutines, which share them by name with threads and other processes.
+"""The locks of oslo.concurrency for coroutines, which share them by name with threads and other
+processes.
 
-A helper thread acquires, holds and releases the lock, because a fair lock belongs to the thread that acquired it. The coroutines of one event loop
-queue for that thread, so any number of waiting coroutines need one thread, and none of asyncio's few."""
+A helper thread acquires, holds and releases the lock, because a fair lock belongs to the thread
+that acquired it. The coroutines of one event loop queue for that thread, so any number of waiting
+coroutines need one thread, and none of asyncio's few."""
 from __future__ import annotations
 
 import asyncio
@@ -34,10 +36,11 @@ async def lock(
     *,
     fair: bool = False,
 ) -> AsyncIterator[None]:
-    """`async with celadon.lock('resources'):` holds the same lock as `with lockutils.lock('resources'):`. Other coroutines run while it waits.
+    """`async with celadon.lock('resources'):` holds the same lock as
+    `with lockutils.lock('resources'):`. Other coroutines run while it waits.
 
-    The arguments are those of oslo.concurrency's lockutils.lock(). With `external`, a file in `lock_path` also excludes other processes.
-    """
+    The arguments are those of oslo.concurrency's lockutils.lock(). With `external`, a file in
+    `lock_path` also excludes other processes."""
     from oslo_concurrency import lockutils  # here, since celadon.aio needs no oslo package
 
     loop = asyncio.get_running_loop()
@@ -86,12 +89,14 @@ def synchronized(
     *,
     fair: bool = False,
 ) -> Callable[[F], F]:
-    """@lockutils.synchronized for an `async def`: the coroutine holds lock(name) until it returns. A plain function raises TypeError."""
+    """@lockutils.synchronized for an `async def`: the coroutine holds lock(name) until it returns.
+    A plain function raises TypeError."""
 
     def decorate(function: F) -> F:
         if not inspect.iscoroutinefunction(function) and not decorators.layers(function):
             raise TypeError(
-                f'{describe_value(function)} is not an `async def`: use @lockutils.synchronized for a plain function'
+                f'{describe_value(function)} is not an `async def`: use @lockutils.synchronized '
+                'for a plain function'
             )
 
         @functools.wraps(function)

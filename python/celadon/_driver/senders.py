@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clients and notifiers of oslo.messaging whose methods can be awaited.
 
-Upstream's own methods make the messages and hand them to the driver, which would wait. Here it has only begun to send them when they return.
+Upstream's own methods make the messages and hand them to the driver, which would wait. Here it has
+only begun to send them when they return.
 
-What is not upstream's own may wait in ways of its own, and so does another driver: they get a thread.
+What is not upstream's own may wait in ways of its own, and so does another driver: they get a
+thread.
 
-Outside an event loop nothing may ever await a cast or a notification. There the method blocks, as the wrapped method does."""
+Outside an event loop nothing may ever await a cast or a notification. There the method blocks, as
+the wrapped method does."""
 from __future__ import annotations
 
 import asyncio
@@ -52,7 +55,8 @@ async def _run_in_thread(send: Callable[[], Any]) -> Any:
 
 
 class _Sent(Coroutine[Any, Any, None]):
-    """A coroutine that has nothing left to do. Unlike an `async def`, it causes no warning if it is never awaited."""
+    """A coroutine that has nothing left to do. Unlike an `async def`, it causes no warning if it is
+    never awaited."""
 
     def send(self, value: Any) -> Any:
         raise StopIteration

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""celadon.wait() and celadon.submit(): the event loop on which threads and greenlets run coroutines."""
+"""celadon.wait() and celadon.submit(): the event loop on which threads and greenlets run
+coroutines."""
 from __future__ import annotations
 
 import asyncio
@@ -22,7 +23,8 @@ _pool_size = 0
 
 
 def widen_pool(loop: Any, size: int = 0) -> None:
-    """Give asyncio.to_thread() at least `size` threads, by default the driver's number. An executor that the program has set stays as it is."""
+    """Give asyncio.to_thread() at least `size` threads, by default the driver's number. An executor
+    that the program has set stays as it is."""
     if getattr(loop, '_default_executor', False) is None:  # uvloop hides the attribute
         loop.set_default_executor(ThreadPoolExecutor(thread_name_prefix='asyncio'))
     executor: Any = getattr(loop, '_default_executor', None)
@@ -42,7 +44,8 @@ def note_pool_size(size: int) -> None:
 
 
 def set_loop(loop: asyncio.AbstractEventLoop) -> None:
-    """Run the endpoints' coroutines on the program's own event loop, which may run in any thread. Call this before the first server starts."""
+    """Run the endpoints' coroutines on the program's own event loop, which may run in any thread.
+    Call this before the first server starts."""
     process = transports.here()
     with process.loop_lock:
         if _pool_size:  # else the first transport follows
@@ -52,7 +55,8 @@ def set_loop(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _run(loop: asyncio.AbstractEventLoop) -> None:
-    """For ever: a task that raises SystemExit ends run_forever(), and all other coroutines are to go on."""
+    """For ever: a task that raises SystemExit ends run_forever(), and all other coroutines are to
+    go on."""
     while True:
         try:
             loop.run_forever()
@@ -63,7 +67,8 @@ def _run(loop: asyncio.AbstractEventLoop) -> None:
 
 
 class _GreenLoop(asyncio.SelectorEventLoop):
-    """An event loop in a greenlet. Python 3.14's wrap_future() and to_thread() mistake all greenlets of a thread for the loop, and do not wake it."""
+    """An event loop in a greenlet. Python 3.14's wrap_future() and to_thread() mistake all
+    greenlets of a thread for the loop, and do not wake it."""
 
     _greenlet = None
 
@@ -78,7 +83,8 @@ class _GreenLoop(asyncio.SelectorEventLoop):
 
 
 def _start_loop() -> asyncio.AbstractEventLoop:
-    """A loop in a thread of its own; or in a greenlet, where coroutines and greenlets may share what they have."""
+    """A loop in a thread of its own; or in a greenlet, where coroutines and greenlets may share
+    what they have."""
     kind = greenlets.of_process()
     if not kind:
         loop = asyncio.new_event_loop()
@@ -104,7 +110,8 @@ def _find_loop() -> asyncio.AbstractEventLoop:
 
 
 def result_of(future: Future[T]) -> T:
-    """Of a coroutine. With EVENTLET_HUB=asyncio, future.result() would stop the thread that is to run it."""
+    """Of a coroutine. With EVENTLET_HUB=asyncio, future.result() would stop the thread that is to
+    run it."""
     kind, _ = greenlets.of_caller()
     loop = kind.loop() if kind else None
     if loop:
@@ -131,21 +138,22 @@ async def settle(awaitable: Awaitable[T]) -> T:
 def submit(awaitable: Awaitable[T]) -> Future[T]:
     """Start an awaitable from a thread or a greenthread, and return a concurrent.futures.Future.
 
-    Within a handler of a celadon.aio server or worker, the awaitable runs on the bus's event loop. Elsewhere it runs on the loop of set_loop(), or by
-    default on a loop that Celadon starts.
+    Within a handler of a celadon.aio server or worker, the awaitable runs on the bus's event loop.
+    Elsewhere it runs on the loop of set_loop(), or by default on a loop that Celadon starts.
 
-    Python's Future.result() returns None for an exception whose len() is 0. Check Future.exception() as well, or use wait().
-    """
+    Python's Future.result() returns None for an exception whose len() is 0. Check
+    Future.exception() as well, or use wait()."""
     request_context.isolate()
     handler_threads.forget_send(awaitable)
     return asyncio.run_coroutine_threadsafe(settle(awaitable), LOOP.get() or _find_loop())
 
 
 def wait(awaitable: Awaitable[T]) -> T:
-    """Run an awaitable from a plain function, and return its result. The calling thread or greenthread blocks.
+    """Run an awaitable from a plain function, and return its result. The calling thread or
+    greenthread blocks.
 
-    The awaitable runs as with submit(), and its exception is raised here. In a coroutine, wait() raises RuntimeError.
-    """
+    The awaitable runs as with submit(), and its exception is raised here. In a coroutine, wait()
+    raises RuntimeError."""
     try:
         running = asyncio.get_running_loop()
     except RuntimeError:

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """celadon.aio.stopped(): waiting for a stop signal.
 
-Design notes. The event loop learns of signals through a socket, even after the program has replaced a handler with signal.signal(). But a forked
-child inherits that socket, so the loop would also report the child's signals. A handler of signal.signal() runs only in the process that has
-received the signal. So the socket counts only after a replacement, and a child detaches the socket before it can receive a stop signal.
+Design notes. The event loop learns of signals through a socket, even after the program has replaced
+a handler with signal.signal(). But a forked child inherits that socket, so the loop would also
+report the child's signals. A handler of signal.signal() runs only in the process that has received
+the signal. So the socket counts only after a replacement, and a child detaches the socket before it
+can receive a stop signal.
 
-multiprocessing ends its children with SIGTERM, and waits for them. But systemd sends SIGTERM to all processes of a service, and a handler whose child
-died of that signal would acknowledge unfinished work. So a child that has inherited the handler of stopped() obeys only its parent's SIGTERM."""
+multiprocessing ends its children with SIGTERM, and waits for them. But systemd sends SIGTERM to all
+processes of a service, and a handler whose child died of that signal would acknowledge unfinished
+work. So a child that has inherited the handler of stopped() obeys only its parent's SIGTERM."""
 from __future__ import annotations
 
 import asyncio
@@ -48,7 +51,8 @@ os.register_at_fork(
 
 
 def _keep_replacing_handlers(loop: asyncio.AbstractEventLoop) -> None:
-    """Take each signal with a handler of signal.signal() away from the loop, so that the end of stopped() does not remove that handler."""
+    """Take each signal with a handler of signal.signal() away from the loop, so that the end of
+    stopped() does not remove that handler."""
     for number in SIGNALS:
         handler = signal.getsignal(number)
         if getattr(handler, '__module__', None) not in (__name__, 'asyncio.unix_events'):
@@ -57,12 +61,13 @@ def _keep_replacing_handlers(loop: asyncio.AbstractEventLoop) -> None:
 
 
 async def stopped() -> None:
-    """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. A second signal ends the process immediately, unless the
-    event loop is blocked.
+    """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. A second signal
+    ends the process immediately, unless the event loop is blocked.
 
-    This replaces the handlers of both signals, so do not call it under a web server such as uvicorn. A later loop.add_signal_handler() takes
-    its signal away from stopped(), but a later signal.signal() does not. Such a handler also gets the second signal, unless it has called
-    the previous handler."""
+    This replaces the handlers of both signals, so do not call it under a web server such as
+    uvicorn. A later loop.add_signal_handler() takes its signal away from stopped(), but a later
+    signal.signal() does not. Such a handler also gets the second signal, unless it has called the
+    previous handler."""
     loop, told = asyncio.get_running_loop(), asyncio.Event()
 
     def wake_all() -> None:

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Waiting for the library: a native thread blocks without the interpreter's lock, a greenlet waits in its hub, a coroutine in its loop.
+"""Waiting for the library: a native thread blocks without the interpreter's lock, a greenlet waits
+in its hub, a coroutine in its loop.
 
-Where the caller runs decides, at each call: a process that eventlet or gevent has patched has native threads, too, and handlers of signals."""
+Where the caller runs decides, at each call: a process that eventlet or gevent has patched has
+native threads, too, and handlers of signals."""
 from __future__ import annotations
 
 import asyncio
@@ -31,7 +33,8 @@ class Error(Exception):
 
 
 def native_lock() -> Any:
-    """A lock that greenlets and native threads may share, if nobody switches while it is held. Its holder may take it again, such as a signal's handler."""
+    """A lock that greenlets and native threads may share, if nobody switches while it is held. Its
+    holder may take it again, such as a signal's handler."""
     return _thread.RLock()  # type: ignore[attr-defined]
 
 
@@ -67,7 +70,8 @@ class _Station:
             self._kind.call_soon(self._hub, self._wake)
 
     def _wake(self) -> None:
-        """Let those go on whose work is done, one after the other. The hub runs this: one timer for all is cheaper than one for each."""
+        """Let those go on whose work is done, one after the other. The hub runs this: one timer for
+        all is cheaper than one for each."""
         try:
             while self._done:
                 waiter = self._waiters.pop(self._done.popleft(), None)
@@ -157,7 +161,8 @@ def port() -> Port:
 
 
 def start_pump(run: Callable[[Take], None]) -> bool:
-    """Have `run(take)` go on beside the program, in a thread that may call the program's servers. False: from here none can be started."""
+    """Have `run(take)` go on beside the program, in a thread that may call the program's servers.
+    False: from here none can be started."""
     kind = greenlets.of_process()
     if not kind:
         try:

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """The watchdog, which names the handler, endpoint or other task that blocks its event loop.
 
-Design notes. A thread polls each loop's current task, which does not wake an idle loop. If a task is running, the thread posts a callback, and polls
-more often. The task blocks the loop while the task stays current and the callback has not run. The thread reads no frame, and keeps no task between two
-polls, because such references would delay the program's finalizers.
+Design notes. A thread polls each loop's current task, which does not wake an idle loop. If a task
+is running, the thread posts a callback, and polls more often. The task blocks the loop while the
+task stays current and the callback has not run. The thread reads no frame, and keeps no task
+between two polls, because such references would delay the program's finalizers.
 
-A task is not blamed for time in which its thread waited for a CPU or for the GIL. The kernel counts the wait for a CPU. The watchdog needs the GIL too,
-so when a poll is late, only the CPU time of the loop's thread counts."""
+A task is not blamed for time in which its thread waited for a CPU or for the GIL. The kernel counts
+the wait for a CPU. The watchdog needs the GIL too, so when a poll is late, only the CPU time of the
+loop's thread counts."""
 from __future__ import annotations
 
 import asyncio
@@ -35,7 +37,8 @@ def _name_of(awaitable: object) -> str:
 
 
 def name_task(awaitable: T) -> T:
-    """Name the current task, which is Celadon's, after the program's awaitable. Returns the awaitable."""
+    """Name the current task, which is Celadon's, after the program's awaitable. Returns the
+    awaitable."""
     asyncio.current_task().set_name(_name_of(awaitable))  # type: ignore[union-attr]
     return awaitable
 
@@ -60,7 +63,8 @@ def _times(thread: int) -> tuple[float, float]:
 
 
 def _warn(loop: Optional[asyncio.AbstractEventLoop], *line: Any) -> None:
-    """A monkey-patched log has locks for the greenlets of one thread, so the loop then logs the line after the block."""
+    """A monkey-patched log has locks for the greenlets of one thread, so the loop then logs the
+    line after the block."""
     if not greenlets.of_process():
         LOG.warning(*line)
     elif loop:
@@ -110,7 +114,8 @@ class Watch:
             self._blocker, _logged[name] = name, self._lasted_s
             _warn(
                 self._loop(),
-                '%s blocks its event loop, which stops all coroutines. Write `await asyncio.to_thread(…)` for a blocking call, or '
+                '%s blocks its event loop, which stops all coroutines. Write '
+                '`await asyncio.to_thread(…)` for a blocking call, or '
                 '`await celadon.awaitable(…).call(…)` for a client of oslo.messaging',
                 name,
             )

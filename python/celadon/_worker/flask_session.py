@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Flask-SQLAlchemy has one session for each application context, and all handlers of a worker inherit the context of its start."""
+"""Flask-SQLAlchemy has one session for each application context, and all handlers of a worker
+inherit the context of its start."""
 from __future__ import annotations
 
 import contextlib
@@ -10,7 +11,8 @@ from celadon._common.log import LOG
 
 
 class SessionCheck:
-    """Watches the application context of its creator. A handler that opens its own context leaves no session in that one."""
+    """Watches the application context of its creator. A handler that opens its own context leaves
+    no session in that one."""
 
     def __init__(self, worker: str):
         self._worker = worker
@@ -25,8 +27,9 @@ class SessionCheck:
         if self._scope in self._used_scopes:
             self._used_scopes = ()
             LOG.warning(
-                "WORKER-CONTEXT-SHARED the handlers of the %s inherit one db.session with Flask's application context. If they use that "
-                "session, they lose each other's writes: put `with app.app_context():` into the handler, and start the worker outside "
-                'that context, as in "Flask" of docs/python/frameworks.md',
+                "WORKER-CONTEXT-SHARED the handlers of the %s inherit one db.session with Flask's "
+                "application context. If they use that session, they lose each other's writes: put "
+                '`with app.app_context():` into the handler, and start the worker outside that '
+                'context, as in "Flask" of docs/python/frameworks.md',
                 self._worker,
             )
