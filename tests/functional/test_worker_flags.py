@@ -186,6 +186,7 @@ def application(tmp_path):
     ('jobs:handle --queue orders --around jobs:generator', USAGE, '--around jobs:generator lacks @contextlib.contextmanager'),
     ('jobs:handle --queue orders --around jobs:session', USAGE, 'needs an `async def` handler'),
     ('jobs:handle --pool audit --serializer jobs:Handler', USAGE, '--serializer jobs:Handler must be an instance'),
+    ('jobs:handle --queue orders -u rabbit://user:{env:PASSWORD}@127.0.0.1:1/', USAGE, '--url has a secret reference'),
     ('jobs:handle --queue orders --url=', USAGE, 'set CELADON_URL or --url'),
     ('jobs:handle --queue orders -u rabit://user:very-secret@127.0.0.1:1/', USAGE, '--url: '),
 ])
