@@ -91,8 +91,7 @@ static bool is_locked(const char *file, off_t byte)
                 struct flock range = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
 
                 fcntl(open(file, O_RDONLY), F_GETLK, &range);
-                execl(range.l_type == F_RDLCK ? "/bin/true" : "/bin/false", "answer", (char *)NULL);
-                abort();
+                _exit(range.l_type == F_RDLCK ? 0 : 1);
         }
         CHECK_INT(waitpid(child, &status, 0), child);
         return status == 0;
@@ -288,9 +287,10 @@ TEST(a_child_keeps_descriptors_that_reuse_the_numbers_of_a_closed_bus)
         cel__fork_count_runtime(1);
         pid_t child = fork();
         if (child == 0) {
-                execl(count_descriptors() == w.descriptors_n + REUSED ? "/bin/true" : "/bin/false", "answer",
-                      (char *)NULL);
-                abort();
+                for (int i = 0; i < REUSED; i++)
+                        if (fcntl(reused[i], F_GETFD) < 0)
+                                _exit(1);
+                _exit(0);
         }
         cel__fork_count_runtime(-1);
         CHECK_INT(waitpid(child, &status, 0), child);
@@ -328,7 +328,7 @@ TEST(closing_a_deleted_wal_keeps_the_commits_of_a_new_wal)
         world_init(&w);
         pid_t peer_id = fork_peer(&w, arrive_declare_and_leave);
         open_store(&w, &w.s);
-        CHECK_INT(store_vacuum(&w.s), 0); /* otherwise the peer needs pages of the deleted file, and fails */
+        CHECK(sql_checkpoint(&w.s.db)); /* otherwise the peer needs pages of the deleted file, and fails */
         CHECK_INT(unlink(w.wal), 0);
         resume_peer(peer_id);
         kill_peer(peer_id);
