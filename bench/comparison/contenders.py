@@ -25,6 +25,7 @@ COMPARED_WITH = {GO: BRIDGE, CAMEL: BRIDGE, AIO_PIKA: ASYNC, FASTSTREAM: ASYNC, 
 NEED_DELAY_QUEUE = GO, CAMEL, AIO_PIKA, FASTSTREAM
 OUTBOUND, INBOUND = 'outbound', 'inbound'
 BASES = {'base-async': ASYNC, 'base-def': DEF}  # the workers of another build
+HANDLERS = {ASYNC: 'handle_in_loop', DEF: 'handle_in_thread'}  # in worker_programs.py
 GOGC = os.environ.get('GOGC', '400')
 DATA = json.dumps(PAYLOADS['1kB'])
 
@@ -32,10 +33,10 @@ DATA = json.dumps(PAYLOADS['1kB'])
 class Settings(NamedTuple):
     """The settings of all workers in a row."""
     handlers: int = 4
-    prefetch: Optional[int] = 16  # of Celadon; None: its default
-    rival_prefetch: int = 16
+    prefetch: Optional[int] = 16  # None: each program's own default
     adds_retries: bool = True  # false: aio-pika and FastStream, which have no retries of their own, dead-letter a failed event
     round_trip_ms: int = 0  # that a proxy adds between the worker and the broker
+    uses_command: bool = True  # false: Celadon's worker runs in a program, as it must before release 0.15
 
 
 class Contender(contextlib.ExitStack):
@@ -88,14 +89,21 @@ class Contender(contextlib.ExitStack):
         url, packages = (amqp_url(self.vhost), PYTHON_PACKAGES) if self.name in COMPARED_WITH else (self.vhost.url(), self.build / 'python')
         if self.settings.round_trip_ms:
             url = url.replace(f':{self.vhost.broker.port}/', f':{self._start_delay()}/')
-        prefetch = self.settings.rival_prefetch if self.name in COMPARED_WITH else self.settings.prefetch
-        settings = {**self.settings._asdict(), 'prefetch': prefetch, 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE,
-                    'ledger': self.ledger.path}
-        variables = [f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}', f'dramatiq_queue_prefetch={prefetch}']
-        module = ['comparison.worker_programs']
+        settings = {**self.settings._asdict(), 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE, 'ledger': self.ledger.path}
+        variables = [f'PATH={Path(sys.executable).parent}', f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}']
+        if self.settings.prefetch:
+            variables.append(f'dramatiq_queue_prefetch={self.settings.prefetch}')
+        return Program(self.name, ['env', *variables, *self._make_worker_command(url)])
+
+    def _make_worker_command(self, url: str) -> list[Any]:
+        module, handlers, prefetch = 'comparison.worker_programs', self.settings.handlers, self.settings.prefetch
+        if self.name in HANDLERS and self.settings.uses_command:
+            flags = [f'--url={url}', f'--queue={QUEUE}', f'--concurrency={handlers}', '--log-level=warning', *([f'--prefetch={prefetch}'] if prefetch else [])]
+            return [self.build / 'celadon', 'worker', f'{module}:{HANDLERS[self.name]}', *flags]
+        python = [sys.executable, '-S', '-m']  # -S hides the system's packages
         if self.name == DRAMATIQ:
-            module = ['dramatiq', 'comparison.worker_programs:set_up_dramatiq', '--processes=1', f'--threads={self.settings.handlers}']
-        return Program(self.name, ['env', *variables, sys.executable, '-S', '-m', *module])  # -S hides the system's packages
+            return [*python, 'dramatiq', f'{module}:set_up_dramatiq', '--processes=1', f'--threads={handlers}']
+        return [*python, module]
 
     def start(self) -> None:
         self.program = self.enter_context(self._start_bridge() if self.name in BRIDGES else self._start_worker())

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The workers. Dramatiq's command imports this module, so the settings are JSON in the variable CELADON_BENCH_WORKER.
+"""The workers. The commands of Celadon and Dramatiq import this module, so the settings are JSON in the variable CELADON_BENCH_WORKER.
 
 Each worker parses the event, acknowledges the event after its handler, and keeps a failed event."""
 import asyncio
@@ -20,14 +20,16 @@ def book(event: dict[str, Any]) -> None:
     LEDGER.handle_in_thread(event)
 
 
+async def handle_in_loop(event: Any) -> None:
+    await LEDGER.handle_in_loop(event.payload)
+
+
+def handle_in_thread(event: Any) -> None:
+    LEDGER.handle_in_thread(event.payload)
+
+
 async def run_celadon() -> None:
     import celadon.aio
-
-    async def handle_in_loop(event: Any) -> None:
-        await LEDGER.handle_in_loop(event.payload)
-
-    def handle_in_thread(event: Any) -> None:
-        LEDGER.handle_in_thread(event.payload)
 
     handle = handle_in_loop if SETTINGS.name == 'worker-async' else handle_in_thread
     query = f'?rabbit_qos_prefetch_count={SETTINGS.prefetch}' if SETTINGS.prefetch else ''
@@ -53,7 +55,8 @@ async def run_aio_pika() -> None:
 
     async with await aio_pika.connect_robust(SETTINGS.url) as connection:
         channel = await connection.channel()
-        await channel.set_qos(prefetch_count=SETTINGS.prefetch)
+        if SETTINGS.prefetch:
+            await channel.set_qos(prefetch_count=SETTINGS.prefetch)
         await (await channel.get_queue(SETTINGS.queue)).consume(handle)
         await asyncio.Future()
 
@@ -89,7 +92,9 @@ def run_celery() -> None:
     app = celery.Celery(broker=SETTINGS.url)
     app.conf.update(task_default_queue=SETTINGS.queue, task_default_queue_type='quorum', task_default_exchange_type='topic',
                     task_acks_late=True, task_reject_on_worker_lost=True, broker_transport_options={'confirm_publish': True},
-                    task_ignore_result=True, worker_enable_remote_control=False, worker_prefetch_multiplier=SETTINGS.prefetch // SETTINGS.handlers)
+                    task_ignore_result=True, worker_enable_remote_control=False)
+    if SETTINGS.prefetch:
+        app.conf.worker_prefetch_multiplier = SETTINGS.prefetch // SETTINGS.handlers
     app.task(book, name='book', autoretry_for=(Exception,), retry_backoff=BACKOFF_S_MIN, retry_backoff_max=BACKOFF_S_MAX, max_retries=None)
     app.worker_main(['--quiet', 'worker', f'--concurrency={SETTINGS.handlers}', '--without-gossip', '--without-mingle', '--without-heartbeat'])
 

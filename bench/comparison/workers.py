@@ -4,7 +4,7 @@ import contextlib
 import itertools
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from programs import BUILD
@@ -15,9 +15,10 @@ from comparison.results import Figures, Run
 
 BATCH, REFILL_S = 100, 0.01
 LAST_RETRY_S = 300
-DEFAULTS = Settings(prefetch=None, rival_prefetch=256, adds_retries=False)
+DEFAULTS = Settings(prefetch=None, adds_retries=False)
 REMOTE = DEFAULTS._replace(round_trip_ms=2)
-BEST, PREFETCH_COUNTS, SWEEP_S = 'best', (16, 64, 256, 1024), 2
+PREFETCH_COUNTS, SWEEP_S = (16, 64, 256, 1024), 2
+DEEP_BACKLOG = max(PREFETCH_COUNTS) + 500
 
 
 class Row(NamedTuple):
@@ -29,16 +30,23 @@ class Row(NamedTuple):
     failures: int = 1  # the failing attempts of a failing event
     settings: Settings = Settings()
     names: Sequence[str] = WORKERS
+    finds_best_prefetch: bool = False
+
+
+def make_pair(default_key: str, best_key: str, load: Row) -> dict[str, Row]:
+    """Two rows for one load: each program with its own default prefetch count, and each program with its best count."""
+    return {default_key: load._replace(title=f'default prefetch, {load.title}'),
+            best_key: load._replace(title=f'best prefetch, {load.title}', finds_best_prefetch=True)}
 
 
 # Adjacent rows with the same settings share their processes. The failures come last, so that their effects on a process do not count for other rows.
-ROWS = {'base': Row('beside another version', names=(ASYNC, DEF, *BASES)),
-        BEST: Row('best prefetch count of each program', backlog=max(PREFETCH_COUNTS) + 500),
-        'defaults': Row('defaults, no failures', settings=DEFAULTS),
-        'defaults-bad': Row('defaults, 10 % always fail', 10, warm_up_s=1.5, failures=ALWAYS, settings=DEFAULTS),
-        'remote': Row('defaults, round trip of 2 ms', settings=REMOTE, names=(ASYNC, AIO_PIKA)),
-        'remote-10ms': Row('defaults, round trip of 2 ms, handlers of 10 ms', handler_s=0.01, backlog=300, settings=REMOTE, names=(ASYNC, AIO_PIKA)),
-        'handlers-100': Row('100 handlers of 50 ms', handler_s=0.05, settings=Settings(100, 200, 200), names=(ASYNC, AIO_PIKA, FASTSTREAM)),
+ROWS = {'base': Row('beside another version', settings=Settings(uses_command=False), names=(ASYNC, DEF, *BASES)),
+        **make_pair('defaults', 'best', Row('no failures', backlog=DEEP_BACKLOG, settings=DEFAULTS)),
+        **make_pair('defaults-bad', 'best-bad', Row('10 % always fail', 10, warm_up_s=1.5, backlog=DEEP_BACKLOG, failures=ALWAYS, settings=DEFAULTS)),
+        **make_pair('remote', 'best-remote', Row('round trip of 2 ms', backlog=DEEP_BACKLOG, settings=REMOTE, names=(ASYNC, AIO_PIKA))),
+        **make_pair('remote-10ms', 'best-remote-10ms',
+                    Row('round trip of 2 ms, handlers of 10 ms', handler_s=0.01, backlog=300, settings=REMOTE, names=(ASYNC, AIO_PIKA))),
+        'handlers-100': Row('100 handlers of 50 ms', handler_s=0.05, settings=Settings(100, 200), names=(ASYNC, AIO_PIKA, FASTSTREAM)),
         'handler-10ms': Row('prefetch 16, handlers of 10 ms', handler_s=0.01, backlog=100),
         'fail-10': Row('prefetch 16, 10 % fail once', 10, warm_up_s=2),  # the retries must have begun
         'fail-50': Row('prefetch 16, 50 % fail once', 50, warm_up_s=3, backlog=200)}
@@ -76,13 +84,16 @@ def start(run: Run, name: str, settings: Settings) -> Iterator[Contender]:
         yield contender
 
 
-def compare_with_settings(run: Run, rows: Sequence[str], settings: Settings) -> None:
+def compare_with_settings(run: Run, rows: Sequence[str], settings: Callable[[str], Settings]) -> None:
+    """`settings` returns a contender's settings."""
     def measure_round(name: str, row: Row) -> Figures:
         if name not in contenders:
-            contenders[name] = stack.enter_context(start(run, name, settings))
+            contenders[name] = stack.enter_context(start(run, name, settings(name)))
         figures = measure(contenders[name], row, run.seconds)
         if row.failures == ALWAYS:  # the endless retries would slow the next contender down
             contenders.pop(name).close()
+        if row.finds_best_prefetch and (count := settings(name).prefetch):
+            figures['prefetch'] = count
         return figures
 
     contenders: dict[str, Contender] = {}
@@ -92,30 +103,21 @@ def compare_with_settings(run: Run, rows: Sequence[str], settings: Settings) -> 
             run.compare(row, names, lambda name: measure_round(name, ROWS[row]))
 
 
-def with_prefetch(count: int) -> Settings:
-    return DEFAULTS._replace(prefetch=count, rival_prefetch=count)
-
-
-def find_best_prefetch(run: Run, name: str) -> int:
+def find_best_settings(run: Run, name: str, row: Row) -> Settings:
+    """The sweep's rates do not count, because the highest of several short rounds is partly luck."""
     rates = {}
     for count in PREFETCH_COUNTS[:1] if run.is_smoke else PREFETCH_COUNTS:
-        with start(run, name, with_prefetch(count)) as contender:
-            rates[count] = measure(contender, ROWS[BEST], SWEEP_S)['rate']
+        with start(run, name, row.settings._replace(prefetch=count)) as contender:
+            rates[count] = measure(contender, row, SWEEP_S)['rate']
         print(f'{time.strftime("%T")} sweep, {name}: prefetch {count}, rate {rates[count]:.0f}', file=sys.stderr)
-    return max(rates, key=lambda count: rates[count])
-
-
-def compare_at_best_prefetch(run: Run) -> None:
-    """The sweep's rates do not count, because the highest of several short rounds is partly luck."""
-    counts = {name: find_best_prefetch(run, name) for name in run.select(ROWS[BEST].names)}
-    with contextlib.ExitStack() as stack:
-        contenders = {name: stack.enter_context(start(run, name, with_prefetch(count))) for name, count in counts.items()}
-        run.compare(BEST, list(counts), lambda name: {**measure(contenders[name], ROWS[BEST], run.seconds), 'prefetch': counts[name]})
+    return row.settings._replace(prefetch=max(rates, key=lambda count: rates[count]))
 
 
 def compare(run: Run, rows: Sequence[str]) -> None:
-    if BEST in rows:
-        compare_at_best_prefetch(run)
-    others = [row for row in rows if row != BEST and (run.base or row != 'base')]
+    for row in rows:
+        if ROWS[row].finds_best_prefetch:
+            best = {name: find_best_settings(run, name, ROWS[row]) for name in run.select(ROWS[row].names)}
+            compare_with_settings(run, [row], lambda name: best[name])
+    others = [row for row in rows if not ROWS[row].finds_best_prefetch and (run.base or row != 'base')]
     for settings, group in itertools.groupby(others, lambda row: ROWS[row].settings):
-        compare_with_settings(run, list(group), settings)
+        compare_with_settings(run, list(group), lambda name: settings)
