@@ -48,6 +48,9 @@ static int boot(cel_ctx *ctx, cel_request *request)
                 cel_process_run(ctx, (const char *const[]){"sleep", "0.1", NULL}); /* the hypervisor's part */
         if (status < 0)
                 return status; /* not done in time, and it does not run any more */
+        if (status > 0)
+                return cel_fail(ctx, CEL_EIO, "%s has not booted: the command has exit status %d", name,
+                                status);
         r = instances_put(ctx, a->instances, name, "active");
         if (r >= 0)
                 r = tell(ctx, a, "compute.instance.create.end", name, "active");
