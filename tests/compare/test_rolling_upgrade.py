@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from builds import Build, find_commit
+from builds import HERE, Build, find_commit
 from compare import describe_missing
 from consumers import Program
 from parts import PATIENCE_S, Api, Bridge, FileBus, RabbitMQ, bridge_config, poll, process, releases, versions
@@ -279,7 +279,7 @@ def test_two_workers_change_their_version_in_turn(broker, bus, stack, before, af
 @pytest.mark.parametrize('store', ['classic', 'file'])
 @pytest.mark.parametrize('file', ['job_worker.c', 'job_worker.py'])
 def test_a_worker_without_a_quorum_queue_changes_its_version(bus, stack, tmp_path, file, store, before, after):
-    """The first worker stops before the second worker starts, because different versions must not share the file of an embedded broker."""
+    """The first worker stops before the second worker starts, so only the queues and the file connect the two versions."""
     def start(version):
         worker = Program([*build(versions.LAST).command(file), bus.url(), tmp_path], build(version).environment, {})
         stack.callback(close_with_log, worker)
@@ -313,6 +313,61 @@ def test_a_worker_without_a_quorum_queue_changes_its_version(bus, stack, tmp_pat
     done = reports('done', first, second)
     assert sorted(words[:3] for words in done) == sorted([name, name, str(priority)] for name, priority in events.priorities.items())
     assert {name: int(attempt) for name, *_, attempt in done}['failing.0'] >= 3
+    assert_empty_queues(bus)
+
+
+def start_program_or_command(version, bus, folder):
+    """A release runs job_worker.py as a program. This version runs the same handler with `celadon worker`."""
+    environment = build(version).environment
+    if version != 'this':
+        return Program([*build(version).command('job_worker.py'), bus.url(), folder], environment, {})
+    flags = '--queue', QUEUE, '--quorum', '--exchange', 'amq.topic', '--keys', '#', '--timeout', '3600', '--url', bus.url()
+    paths = {'PYTHONPATH': f'{environment["PYTHONPATH"]}:{HERE / "programs"}', 'PYTHONDONTWRITEBYTECODE': '1'}
+    return Program(['env', '-C', folder, build(version).celadon, 'worker', 'job_worker:handle', *flags], environment | paths, {})
+
+
+@in_both_directions(versions.LAST)
+@pytest.mark.parametrize('store', ['quorum', 'file'])
+def test_a_program_and_the_command_share_their_queues_and_replace_each_other(bus, stack, tmp_path, store, before, after):
+    """The first worker is killed during long jobs, while events arrive."""
+    def start(version, consumers):
+        worker = start_program_or_command(version, bus, tmp_path)
+        stack.callback(close_with_log, worker)
+        poll(lambda: all((state := bus.queue(name)) and state.consumers == consumers for name in (QUEUE, RETRY)), 'the consumers')
+        return worker
+
+    def succeeded(*workers):
+        return [name for name, *_ in reports('done', *workers)]
+
+    def replay_and_check():
+        run_command(after, 'replay', '--queue', DEAD, '--url', bus.url(), check=False)  # a rejection can still be on its way
+        return set(succeeded(first, second)) == set(events.priorities)
+
+    if store == 'file':
+        bus = FileBus(tmp_path / 'bus.db', build(versions.LAST).celadon)
+    events, first, kinds = Events(bus), start(before, consumers=1), ['good', 'failing', 'rejected']
+    events.publish(kinds * 10)
+    poll(lambda: {name for name, in reports('begin', first)} == set(events.priorities), 'the first attempts')
+    events.publish(['long'] * HANDLERS)
+    poll(lambda: len(long_jobs(first)) == HANDLERS, 'a long job in each handler')
+    with events.traffic(kinds):
+        wait_for_events(bus, QUEUE, RETRY, DEAD)
+        second = start(after, consumers=2)
+        for kind in kinds:
+            second.log.first(lambda line: line.startswith(f'begin {kind}'), what=f'a {kind} event beside the other version')
+        assert not long_jobs(second)
+        first.process.kill()
+        first.close()
+        for name in 'repaired', *events.of_kind('long'):
+            (tmp_path / name).touch()
+        poll(lambda: set(events.of_kind('long')) <= set(succeeded(second)), 'the jobs of the killed worker')
+    poll(replay_and_check, 'all events', PATIENCE_S + BACKOFF_S_MAX)
+    second.process.terminate()
+    assert second.process.wait(PATIENCE_S) == 0
+    second.close()
+
+    done = reports('done', first, second)
+    assert sorted(words[:3] for words in done) == sorted([name, name, str(priority)] for name, priority in events.priorities.items())
     assert_empty_queues(bus)
 
 

@@ -217,6 +217,21 @@ def test_a_file_of_the_embedded_broker_survives_a_change_of_version(tmp_path, ap
     backlogs.deliver(start_bridge, program_of(after))
 
 
+@pytest.mark.long
+@pytest.mark.parametrize('before, after', [(versions.LAST, 'this'), ('this', versions.LAST)])
+def test_bridges_of_both_versions_share_a_file_of_the_embedded_broker(tmp_path, api, start_bridge, before, after):
+    """The first bridge keeps running while the other version joins, leaves and joins again."""
+    backlogs = Backlogs(FileBus(tmp_path / 'bus.db', program_of(after)), api, 'classic')
+    first, second = (start_bridge(backlogs.config(is_paused=True), executable=program_of(version)).ready() for version in (before, after))
+    backlogs.fill()
+    assert second.drain() == 0
+    backlogs.failures = {}
+    first.reload(backlogs.config(is_paused=False))
+    backlogs.deliver(start_bridge, program_of(after))
+    assert first.drain() == 0
+    assert backlogs.bus.run('check').returncode == 0
+
+
 @pytest.mark.brokers
 @pytest.mark.long
 def test_release_0_6_consumes_a_quorum_pool_with_the_manuals_url_options(bus, api, start_bridge):

@@ -47,6 +47,7 @@ def test_metrics_keep_their_types_and_labels():
             yield from ((name, kind, label) for label in ('', *labels.split(', ')))
 
     assert not lost(find, 'docs/reference/metrics.md')
+    assert not lost(re.compile(r'\| `(\w+)` \| (counter|gauge) \|').findall, 'docs/reference/metrics.md', 'docs/reference/workers.md')
 
 
 def test_commands_keep_their_exit_statuses_and_short_flags():

@@ -31,5 +31,6 @@ async def main(url, folder):
         await stopped
 
 
-logging.basicConfig()
-asyncio.run(main(*sys.argv[1:]))
+if __name__ == '__main__':
+    logging.basicConfig()
+    asyncio.run(main(*sys.argv[1:]))
