@@ -613,8 +613,7 @@ static int declare_for_consumer(cel_ctx *ctx, transport *t, const cel_queue *que
 /* All queues are consumed, or none. */
 static int consume_all_locked(memory_bus *b, subscription *s, const cel__subscription_options *options)
 {
-        unsigned prefetch = s->transport->settings.prefetch ? s->transport->settings.prefetch
-                                                            : options->prefetch;
+        unsigned prefetch = cel__choose_prefetch(s->transport->settings.prefetch, options);
         int r = 0;
 
         for (unsigned i = 0; i < options->queues_n && r >= 0; i++) {
