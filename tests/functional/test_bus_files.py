@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 from parts import PATIENCE_S, Admin, FileBus, bridge_config, poll, process, program, route
-from parts.python_service import PythonService, driver_libraries
+from parts.python_service import PYTHON, PythonService, driver_environment, driver_libraries
 
 ADMIN = {'listen': '127.0.0.1:0'}
 PAGE = pathlib.Path(__file__).parents[2] / 'docs/reference/embedded-broker.md'
@@ -122,3 +122,20 @@ def test_two_users_share_a_broker_after_the_manuals_commands():
         assert publish(publisher) == 0
         assert int(getter.communicate(timeout=PATIENCE_S)[0]) == publisher
         process.end(getter)
+
+
+def test_an_exit_right_after_the_deletion_of_the_wal_file_keeps_the_confirmed_messages(file_bus):
+    file_bus.publish(b'0', exchange='', key='work')
+    subprocess.run([*PYTHON, '-c', f'''if True:
+        import os, time, celadon, celadon.aio
+        from celadon._runtime import transports
+        transports.SWEEP_S = 600
+        for number in range(1, 50):
+            celadon.publish({file_bus.url()!r}, 'work', number)
+        os.unlink('{file_bus.path}-wal')
+        try:
+            celadon.publish({file_bus.url()!r}, 'work', 'refused')
+        except celadon.aio.MessagingException:
+            while not any(use.is_lost for use in transports.here()._uses.values()):
+                time.sleep(0.01)'''], env=driver_environment(), timeout=PATIENCE_S, check=True)
+    assert [int(message.body) for message in file_bus.take('work')] == list(range(50))
