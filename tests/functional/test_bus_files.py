@@ -61,7 +61,7 @@ def test_a_bridge_with_a_deleted_file_is_not_ready(file_bus, ask, ending):
     os.unlink(f'{file_bus.path}{ending}')
     assert client.send('/orders')[0] == 503
     bridge.wait_log('BUS-DELETED')
-    assert admin.ask('/readyz').json()['reasons'] == ['inbound routes cannot publish: the bus:// file was deleted; restart the bridge']
+    assert admin.ask('/readyz').json()['reasons'] == ['inbound routes cannot publish: the bus:// file or its -wal file was deleted; restart the bridge']
     assert client.send('/orders')[0] == 503
     assert bridge.drain() == 0
     if ending:
@@ -74,7 +74,7 @@ def test_a_bridge_that_only_consumes_from_a_deleted_file_is_not_ready(file_bus, 
     admin.wait_for('/readyz', lambda response: response.status == 200)
     file_bus.path.unlink()
     response = admin.wait_for('/readyz', lambda response: response.status == 503)
-    assert response.json()['reasons'] == ['the bus:// file was deleted; restart the bridge']
+    assert response.json()['reasons'] == ['the bus:// file or its -wal file was deleted; restart the bridge']
     assert bridge.drain() == 0
 
 
