@@ -5,6 +5,8 @@ A pickle names a class or function by its `__module__`. Each such name stays imp
 resolves to today's module on first use. The names also hide the files of an older installation.
 """
 import importlib
+import importlib.machinery
+import os
 import sys
 import types
 from typing import Any
@@ -24,6 +26,12 @@ MOVED = {
 
 
 class _MovedModule(types.ModuleType):
+    def __init__(self, name: str):
+        super().__init__(name)
+        self.__spec__ = importlib.machinery.ModuleSpec(name, None)
+        # for inspect.getsource()
+        self.__file__ = os.path.join(os.path.dirname(__file__), *MOVED[name].split('.')[1:]) + '.py'
+
     def __getattr__(self, name: str) -> Any:
         if name.startswith('_'):  # tools ask every module for such names, which must import nothing
             raise AttributeError(name)
