@@ -226,13 +226,15 @@ def test_a_stop_requeues_the_event_of_a_late_thread(application, file_bus):
     assert file_bus.queue('orders').ready == 1
 
 
-def test_a_second_signal_ends_the_process_and_loses_nothing(application, file_bus):
+@pytest.mark.parametrize('number, status', [(signal.SIGTERM, -signal.SIGTERM), (signal.SIGINT, 130)])
+def test_a_second_signal_ends_the_process_and_loses_nothing(application, file_bus, number, status):
     with application.start('jobs:slow', '--queue', 'orders', '--timeout', '10m') as worker:
         publish(file_bus, 'orders', 'never')
         worker.wait_for('began never')
         worker.send_signal(signal.SIGINT)
         worker.wait_for('waiting for 1 running attempt,')
-        assert worker.stop() == -signal.SIGTERM
+        worker.send_signal(number)
+        assert worker.wait_exit() == status and not worker.count('Traceback')
     assert len(file_bus.take('orders', 1)) == 1
 
 

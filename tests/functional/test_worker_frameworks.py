@@ -211,6 +211,11 @@ DJANGO = '''
     async def handle_async(event):
         await sync_to_async(transaction.atomic(handle))(event)
 
+    def lose_connection(event):
+        with connection.cursor() as cursor:
+            cursor.execute('SELECT pg_terminate_backend(pg_backend_pid())' if event.attempt == 1 else 'SELECT 1')
+        logging.info('reconnected')
+
     async def hang_or_handle(event):
         if event.payload == 'hang':
             logging.info('hanging')
@@ -232,6 +237,13 @@ def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, c
     assert worker.count(f'closed the cache of {4 * ROUND - 1}') and not worker.count('shared cache')
     lines = re.findall(r'booked order \S+', '\n'.join(worker.log.items()))
     assert len(lines) == len(set(lines)) >= 2 * ROUND, 'each line appears once'
+
+
+def test_a_thread_of_django_replaces_its_lost_connection(tmp_path, server):  # noqa: F811
+    bus = FileBus(tmp_path / 'bus.db')
+    with django_application(tmp_path, bus.url(), server).start('shop:lose_connection', '--queue', 'orders', '--concurrency', '1') as worker:
+        publish(bus, [1])
+        worker.wait_for('reconnected')
 
 
 def test_a_hanging_query_of_a_coroutine_delays_no_other_event_and_connections_are_closed(tmp_path, server, cursor):  # noqa: F811
