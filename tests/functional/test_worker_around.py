@@ -10,7 +10,7 @@ import uuid
 
 import pytest
 
-from test_python_aio import aio, in_a_loop
+from test_python_aio import aio, celadon, in_a_loop
 from test_python_casts import until
 
 on_both_kinds = pytest.mark.parametrize('kind', ['def', 'async def'])
@@ -113,6 +113,31 @@ async def test_a_timeout_rolls_back_an_asynchronous_scope_or_interrupts_its_comm
     for handler in hang, as_handler('async def', lambda event: None):
         assert (await attempt_once(handler, [transaction], timeout=0.05)).handled == 0
     assert outcomes == ['cancelled'] * 2
+
+
+@in_a_loop
+async def test_a_swallowed_timeout_commits_nothing():
+    async def handle(event):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+
+    transaction = Transaction()
+    assert (await attempt_once(handle, [transaction], timeout=0.05)).handled == 0
+    assert transaction.outcomes == [asyncio.CancelledError]
+
+
+@pytest.mark.parametrize('finish, outcome', [(lambda send: None, RuntimeError), (celadon.wait, 'committed'), (lambda send: send.close(), 'committed')])
+@in_a_loop
+async def test_only_a_forgotten_send_commits_nothing(finish, outcome):
+    def handle(event):
+        if event.payload == 'order':
+            finish(link.publish('mails', 'invoice'))
+
+    link, transaction = aio.connect(f'memory://{uuid.uuid4()}'), Transaction()
+    async with link, link.worker(handle, queue='mails'), link.worker(handle, queue='orders', around=[transaction], max_attempts=1) as worker:
+        await link.publish('orders', 'order')
+        await until(lambda: worker.stats().handled or worker.stats().dead_lettered)
+    assert (transaction.outcomes, worker.stats().handled) == ([outcome], outcome == 'committed')
 
 
 @in_a_loop
