@@ -5,6 +5,7 @@ Each ledger is a table in PostgreSQL. Orders arrive while the worker is stopped,
 
 import json
 import re
+import signal
 import sys
 import textwrap
 
@@ -20,6 +21,7 @@ from test_python_postgres import cursor, server  # noqa: F401, fixtures
 pytestmark = pytest.mark.long
 ROUND = 50  # orders between two interruptions
 CONCURRENCY = 4
+NEW_TABLE = 'DROP TABLE IF EXISTS booking; CREATE TABLE booking (id serial PRIMARY KEY, number int, attempt int)'
 SENTRY_VERSION = int(sentry_sdk.VERSION.partition('.')[0])
 
 
@@ -29,7 +31,7 @@ def publish(bus, numbers):
 
 def check_ledger(application, bus, cursor, *arguments):  # noqa: F811
     """Each tenth order fails its first attempt after its INSERT. Returns the last worker."""
-    cursor.execute('DROP TABLE IF EXISTS booking; CREATE TABLE booking (id serial PRIMARY KEY, number int, attempt int)')
+    cursor.execute(NEW_TABLE)
     arguments += '--queue', 'orders', '--quorum'
 
     def wait_for_orders(count):
@@ -180,10 +182,10 @@ CACHE_BACKEND = '''
             logging.info('closed the cache of %s', self.user)
             self.user = None'''
 DJANGO = '''
-    import asyncio, logging, time
+    import asyncio, contextlib, logging, time
     from asgiref.sync import sync_to_async
     from django.core.cache import cache
-    from django.db import connection, models, transaction
+    from django.db import IntegrityError, connection, models, transaction
 
     cache.user = 'the import'
 
@@ -210,6 +212,11 @@ DJANGO = '''
 
     async def handle_async(event):
         await sync_to_async(transaction.atomic(handle))(event)
+
+    def catch_duplicate(event):
+        booking = Booking.objects.create(number=event.payload, attempt=event.attempt)
+        with contextlib.suppress(IntegrityError), transaction.atomic(savepoint=event.attempt > 1):
+            Booking.objects.create(id=booking.id)
 
     def lose_connection(event):
         with connection.cursor() as cursor:
@@ -239,6 +246,15 @@ def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, c
     assert len(lines) == len(set(lines)) >= 2 * ROUND, 'each line appears once'
 
 
+def test_a_silent_rollback_of_django_is_retried(tmp_path, server, cursor):  # noqa: F811
+    bus = FileBus(tmp_path / 'bus.db')
+    cursor.execute(NEW_TABLE)
+    with django_application(tmp_path, bus.url(), server).start('shop:catch_duplicate', '--queue', 'orders', '--around', 'shop:atomic') as worker:
+        publish(bus, [1])
+        worker.wait_for('Django will roll back')
+        poll(lambda: cursor.execute('SELECT number, attempt FROM booking') or cursor.fetchall() == [(1, 2)], 'the second attempt')
+
+
 def test_a_thread_of_django_replaces_its_lost_connection(tmp_path, server):  # noqa: F811
     bus = FileBus(tmp_path / 'bus.db')
     with django_application(tmp_path, bus.url(), server).start('shop:lose_connection', '--queue', 'orders', '--concurrency', '1') as worker:
@@ -252,7 +268,7 @@ def test_a_hanging_query_of_a_coroutine_delays_no_other_event_and_connections_ar
         return cursor.fetchone()[0]
 
     bus = FileBus(tmp_path / 'bus.db')
-    cursor.execute('DROP TABLE IF EXISTS booking; CREATE TABLE booking (id serial PRIMARY KEY, number int, attempt int); SELECT pg_advisory_lock(1)')
+    cursor.execute(f'{NEW_TABLE}; SELECT pg_advisory_lock(1)')
     with django_application(tmp_path, bus.url(), server).start('shop:hang_or_handle', '--queue', 'orders', '--timeout', '10m') as worker:
         publish(bus, ['hang'])
         worker.wait_for('hanging')
@@ -260,6 +276,19 @@ def test_a_hanging_query_of_a_coroutine_delays_no_other_event_and_connections_ar
         poll(lambda: count('booking') == 9, 'the other orders')
         cursor.execute('SELECT pg_advisory_unlock(1)')
         poll(lambda: count("pg_stat_activity WHERE backend_type = 'client backend'") == 1, 'the closed connections')
+
+
+def test_a_query_that_outlasts_its_timeout_is_reported_and_its_event_is_requeued_at_a_stop(tmp_path, server, cursor):  # noqa: F811
+    bus = FileBus(tmp_path / 'bus.db')
+    cursor.execute('SELECT pg_advisory_lock(1)')
+    with django_application(tmp_path, bus.url(), server).start('shop:hang_or_handle', '--queue', 'orders', '--timeout', '2', '--no-retry-queue') as worker:
+        publish(bus, ['hang'])
+        worker.wait_for('set a statement_timeout')
+        worker.send_signal(signal.SIGTERM)
+        worker.wait_for('WORKER-STOPPING')
+        cursor.execute('SELECT pg_advisory_unlock(1)')
+        assert worker.wait_exit() == 0
+    assert bus.queue('orders').ready == 1
 
 
 # --- Sentry ------------------------------------------------------------------------------------
