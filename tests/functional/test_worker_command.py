@@ -153,6 +153,11 @@ def test_a_logger_with_its_own_handler_logs_each_line_once(tmp_path, file_bus):
     assert [worker.count(text) for text in ('booking', 'own: booking', 'WARNING deprecated', 'INFO WORKER-READY')] == [1, 1, 1, 1]
 
 
+def test_a_null_handler_of_the_root_logger_hides_no_failure(tmp_path, file_bus):
+    shop = 'import logging\nfrom jobs import fail\nlogging.root.addHandler(logging.NullHandler())'
+    assert log_of_a_failure(Application(tmp_path, file_bus.url(), jobs=JOBS, shop=shop), file_bus, 'shop:fail').count('booking') == 1
+
+
 def test_a_configured_root_logger_keeps_its_level_and_format_and_gets_the_workers_lines(tmp_path, file_bus):
     worker = log_of_a_failure(Application(tmp_path, file_bus.url(), jobs=JOBS, shop=OWN_HANDLER % ''), file_bus, 'shop:fail')
     assert [worker.count(text) for text in ('booking', 'deprecated', 'WORKER-READY', 'own: WORKER-READY')] == [0, 1, 1, 1]
@@ -236,6 +241,17 @@ def test_a_second_signal_ends_the_process_and_loses_nothing(application, file_bu
         worker.send_signal(number)
         assert worker.wait_exit() == status and not worker.count('Traceback')
     assert len(file_bus.take('orders', 1)) == 1
+
+
+def test_a_first_signal_does_not_interrupt_the_cleanup_after_a_failure(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import os, signal
+        async def workers(bus):
+            try:
+                yield [bus.worker(lambda event: None, queue='missing', declare=False)]
+            finally:
+                os.kill(os.getpid(), signal.SIGTERM)''')
+    assert application.fail('jobs:workers')[0] == 3
 
 
 @pytest.mark.parametrize('caught', ['ImportError', 'BaseException'])

@@ -167,7 +167,7 @@ def application(tmp_path):
     """Its queue has one event, which no failed start may consume."""
     bus = FileBus(tmp_path / 'bus.db')
     bus.publish(b'{}', exchange='', key='orders')
-    yield Application(tmp_path, bus.url(), jobs=JOBS, broken='import a_missing_dependency')
+    yield Application(tmp_path, bus.url(), jobs=JOBS, broken='import a_missing_dependency', script='raise SystemExit(0)')
     assert [message.properties.get('redelivered', False) for message in bus.take('orders')] == [False]
 
 
@@ -196,7 +196,8 @@ def test_an_unusable_application_gets_one_line_and_consumes_nothing(application,
     assert code == status and remedy in line and 'very-secret' not in line
 
 
-@pytest.mark.parametrize('text, place', [('broken:handle --queue orders', 'broken.py", line 1'), ('jobs:wrong_option', 'in wrong_option')])
+@pytest.mark.parametrize('text, place', [('broken:handle --queue orders', 'broken.py", line 1'), ('script:handle', 'script.py", line 1'),
+                                         ('jobs:wrong_option', 'in wrong_option')])
 def test_an_error_of_the_application_gets_its_traceback(application, text, place):
     status, error = application.fail(*text.split())
     assert status == 1 and error.startswith('Traceback') and place in error
