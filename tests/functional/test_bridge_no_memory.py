@@ -14,7 +14,7 @@ import time
 
 import pytest
 
-from parts import Ledger, bridge_config, program, route, run_program
+from parts import Client, Ledger, bridge_config, program, route, run_program
 from parts.ledger import DEAD, DELIVERED, Notifications
 from parts.proxy import AmqpProxy, hold
 
@@ -50,6 +50,19 @@ class Rewritten(Notifications):
 @pytest.fixture
 def memory(tmp_path):
     return Memory(tmp_path / 'memory')
+
+
+@pytest.fixture
+def ask(ask):
+    """libuv aborts if its table of descriptors cannot grow, so concurrent connections make that table large before any allocation fails."""
+    def start(*arguments, **options):
+        bridge, client = ask(*arguments, **options)
+        with contextlib.ExitStack() as stack:
+            for _ in range(40):
+                assert stack.enter_context(contextlib.closing(Client(client.port))).send('/unknown', None, 'GET')[0] == 404
+        return bridge, client
+
+    return start
 
 
 @pytest.fixture
