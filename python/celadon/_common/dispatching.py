@@ -52,6 +52,8 @@ class Target:
     An endpoint accepts the requests of its `namespace` and its `legacy_namespaces`.
     Client.prepare() explains the other fields."""
 
+    __module__ = 'celadon._dispatch'  # see _released_names.py
+
     exchange: Optional[str] = None
     topic: Optional[str] = None
     namespace: Optional[str] = None
@@ -65,9 +67,6 @@ class Target:
             if getattr(self, name) is not None:
                 checks.text(name, getattr(self, name))
         check_version(self.version)
-
-
-Target.__module__ = 'celadon._dispatch'  # see _released_names.py
 
 
 def make_target(topic: Any, **given: Optional[str]) -> Target:
