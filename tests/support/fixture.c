@@ -68,7 +68,7 @@ cel_task *fixture_spawn(fixture *f, const char *name, cel_task_fn fn, void *arg)
         return task;
 }
 
-static bool threads_wait(const fixture *f)
+static bool each_thread_waits(const fixture *f)
 {
         for (unsigned i = 0; i < f->actors_n; i++) {
                 fixture_actor *a = f->actors[i];
@@ -77,6 +77,16 @@ static bool threads_wait(const fixture *f)
                 if (a->kind == FIXTURE_THREAD && !atomic_load(&a->done) && !(ctx && cel__thread_waits(ctx)))
                         return false;
         }
+        return true;
+}
+
+/* During one pass, a thread can wake an actor that the pass has already checked, and then end. The woken actor
+ * can do the same during the next pass, so each actor gets a pass. */
+static bool threads_wait(const fixture *f)
+{
+        for (unsigned pass = 0; pass < f->actors_n; pass++)
+                if (!each_thread_waits(f))
+                        return false;
         return true;
 }
 
