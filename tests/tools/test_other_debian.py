@@ -48,6 +48,8 @@ def test_a_release_is_made_once_and_whole(run, tmp_path):
         process.end(killed)
         assert not root.exists()
 
+    (tmp_path / 'go').unlink()  # the killed script may still have this FIFO open, and would discard the next line
+    os.mkfifo(tmp_path / 'go')
     two = [run(), run()]
     (tmp_path / 'go').write_text('\n')
     assert [one.wait() for one in two] == [0, 0]
