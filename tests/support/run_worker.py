@@ -9,8 +9,6 @@ import tempfile
 import threading
 from pathlib import Path
 
-import celadon
-
 PATIENCE_S = float(os.environ.get('CELADON_PATIENCE_S', 60))
 JOBS = '''
 import celadon
@@ -18,6 +16,8 @@ import celadon
 def handle(event):
     print(event.payload['order'], *celadon.__path__)
 '''
+# A publisher keeps the broker's file open until its process exits, and would log the deletion of the temporary folder.
+PUBLISH = 'import celadon, sys; celadon.publish(sys.argv[1], "orders", {"order": 17})'
 
 
 def read_help(*program):
@@ -38,7 +38,7 @@ def handle_an_order(program, folder):
                 line = worker.stderr.readline()
                 assert line, f'the worker has not started:\n{log}'
                 log += line
-            celadon.publish(url, 'orders', {'order': 17})
+            subprocess.run([sys.executable, '-c', PUBLISH, url], cwd=folder, check=True)
             order, _, package = worker.stdout.readline().strip().partition(' ')
         finally:
             worker.terminate()
