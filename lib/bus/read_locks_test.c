@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -126,6 +127,7 @@ static pid_t fork_peer(world *w, void (*act)(world *w))
         pid_t peer_id = fork();
 
         if (peer_id == 0) {
+                prctl(PR_SET_PDEATHSIG, SIGKILL); /* a failed test must not leave a stopped process */
                 raise(SIGSTOP);
                 act(w);
                 for (;;)
@@ -321,8 +323,28 @@ TEST(a_deleted_wal_fails_transactions_and_closing_saves_its_commits)
         world_fini(&w);
 }
 
+/* SQLite copies the commits only for the last connection. Of two processes that close at the same time, neither is the last. */
+TEST(closing_saves_the_commits_of_a_deleted_wal_while_another_process_has_the_file_open)
+{
+        world w;
+
+        world_init(&w);
+        pid_t peer_id = fork_peer(&w, arrive);
+        open_store(&w, &w.s);
+        resume_peer(peer_id);
+        declare(&w.s, "earlier");
+        CHECK_INT(unlink(w.wal), 0);
+        store_close(&w.s);
+        CHECK(store_open(&w.s, w.file, &(sql_options){0}) < 0);
+        CHECK(strstr(w.s.db.why, "stop the programs that still use the deleted file"));
+        kill_peer(peer_id);
+        check_queue_exists(&w, "earlier");
+        world_fini(&w);
+}
+
 TEST(closing_a_deleted_wal_keeps_the_commits_of_a_new_wal)
 {
+        struct stat database;
         world w;
 
         world_init(&w);
@@ -332,7 +354,10 @@ TEST(closing_a_deleted_wal_keeps_the_commits_of_a_new_wal)
         CHECK_INT(unlink(w.wal), 0);
         resume_peer(peer_id);
         kill_peer(peer_id);
+        CHECK_INT(utimensat(AT_FDCWD, w.file, (struct timespec[2]){0}, 0), 0);
         store_close(&w.s);
+        CHECK_INT(stat(w.file, &database), 0);
+        CHECK_INT(database.st_mtime, 0); /* no checkpoint has mixed the two -wal files */
         check_queue_exists(&w, "of-the-peer");
         world_fini(&w);
 }
