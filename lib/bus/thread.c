@@ -283,8 +283,10 @@ static kept_jobs end_jobs(cel__bus *bus, cel__list *jobs, int r)
 /* There is nothing to come back to: whoever waits is told, whoever tries is told, and what was acknowledged is gone anyway. */
 static void give_up(cel__bus *bus)
 {
-        if (!bus->deleted)
+        if (!bus->deleted) {
+                store_save_deleted_wal(&bus->store); /* the process may never close the file */
                 cel_error(NULL, "BUS-DELETED", "%s", bus->store.db.why);
+        }
         bus->deleted = true;
         bus->store.due_ms = STORE_NEVER;
 }

@@ -68,6 +68,16 @@ def test_a_bridge_with_a_deleted_file_is_not_ready(file_bus, ask, ending):
         assert [message.properties['message_id'] for message in file_bus.take('orders')] == [accepted['id']]
 
 
+def test_a_kill_after_the_report_of_a_deleted_wal_file_keeps_the_confirmed_messages(file_bus, ask):
+    bridge, client = ask(file_bus.url())
+    confirmed = [client.send('/orders')[1]['id'] for _ in range(20)]
+    os.unlink(f'{file_bus.path}-wal')
+    assert client.send('/orders')[0] == 503
+    bridge.wait_log('BUS-DELETED')
+    bridge.kill()
+    assert [message.properties['message_id'] for message in file_bus.take('orders')] == confirmed
+
+
 def test_a_bridge_that_only_consumes_from_a_deleted_file_is_not_ready(file_bus, api, start_bridge):
     bridge = start_bridge(bridge_config(file_bus.url(), route(api.url), admin=ADMIN)).ready()
     admin = Admin(bridge)
