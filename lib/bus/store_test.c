@@ -724,6 +724,21 @@ TEST(a_new_bus_is_for_its_user_alone)
         world_fini(&w);
 }
 
+TEST(an_empty_database_is_not_blamed_on_another_application)
+{
+        world w;
+        char file[100];
+        store s;
+
+        world_init(&w);
+        snprintf(file, sizeof(file), "%s/empty.db", w.folder);
+        CHECK_INT(fclose(fopen(file, "w")), 0);
+        CHECK_INT(store_open(&s, file, &(sql_options){.must_exist = true}), CEL_EDECODE);
+        CHECK(strstr(s.db.why, "the database is empty"));
+        CHECK_INT(unlink(file), 0);
+        world_fini(&w);
+}
+
 TEST(a_file_that_is_no_bus_is_left_alone_and_the_error_says_what_it_is)
 {
         world w;
