@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -339,6 +340,23 @@ TEST(closing_saves_the_commits_of_a_deleted_wal_while_another_process_has_the_fi
         CHECK(strstr(w.s.db.why, "stop the programs that still use the deleted file"));
         kill_peer(peer_id);
         check_queue_exists(&w, "earlier");
+        world_fini(&w);
+}
+
+TEST(saving_a_deleted_wal_leaves_no_lock_for_the_other_processes_to_wait_for)
+{
+        world w;
+        store other;
+
+        world_init(&w);
+        open_store(&w, &w.s);
+        open_store(&w, &other);
+        CHECK_INT(unlink(w.wal), 0);
+        store_save_deleted_wal(&w.s);
+        CHECK_INT(store_try_begin(&other, 1), CEL_ENOTFOUND); /* CEL_EBUSY behind the write lock */
+        CHECK_INT(flock(other.lock, LOCK_EX | LOCK_NB), 0);
+        store_close(&other);
+        store_close(&w.s);
         world_fini(&w);
 }
 

@@ -724,8 +724,9 @@ TEST(a_new_bus_is_for_its_user_alone)
         world_fini(&w);
 }
 
-TEST(an_empty_database_is_not_blamed_on_another_application)
+TEST(only_a_database_with_tables_is_blamed_on_another_application)
 {
+        sql foreign;
         world w;
         char file[100];
         store s;
@@ -735,6 +736,11 @@ TEST(an_empty_database_is_not_blamed_on_another_application)
         CHECK_INT(fclose(fopen(file, "w")), 0);
         CHECK_INT(store_open(&s, file, &(sql_options){.must_exist = true}), CEL_EDECODE);
         CHECK(strstr(s.db.why, "the database is empty"));
+        CHECK_INT(sql_open(&foreign, file, &(sql_options){0}, NULL, 0), 0);
+        CHECK_INT(sql_script(&foreign, "CREATE TABLE customers (name)"), 0);
+        sql_close(&foreign);
+        CHECK_INT(store_open(&s, file, &(sql_options){.must_exist = true}), CEL_EDECODE);
+        CHECK(strstr(s.db.why, "another application"));
         CHECK_INT(unlink(file), 0);
         world_fini(&w);
 }
