@@ -243,6 +243,69 @@ def test_a_second_signal_ends_the_process_and_loses_nothing(application, file_bu
     assert len(file_bus.take('orders', 1)) == 1
 
 
+@pytest.mark.parametrize('callback', range(1, 9))
+def test_a_second_sigint_loses_no_callback_of_the_stop(tmp_path, file_bus, callback):
+    application = Application(tmp_path, file_bus.url(), jobs=f'''
+        import asyncio, itertools, logging, os, signal, sys, threading
+        callbacks = itertools.count(1)
+
+        def interrupt_callback(frame, kind, argument):
+            if kind == 'call' and frame.f_code is asyncio.Handle._run.__code__ and next(callbacks) == {callback}:
+                sys.setprofile(None)
+                signal.raise_signal(signal.SIGINT)
+
+        def profile_the_stop(record):
+            if 'WORKER-STOPPING' in record.msg:
+                sys.setprofile(interrupt_callback)
+            return True
+
+        def hang(event):
+            os.kill(os.getpid(), signal.SIGINT)
+            threading.Event().wait()
+
+        async def workers(bus):
+            logging.getLogger('celadon').addFilter(profile_the_stop)
+            try:
+                yield [bus.worker(hang, queue='orders', timeout=600)]
+            finally:
+                logging.info('resources closed')''')
+    with application.start('jobs:workers') as worker:
+        publish(file_bus, 'orders', 'never')
+        assert worker.wait_exit() == 130 and worker.count('resources closed') == 1 and not worker.count('Traceback')
+    assert len(file_bus.take('orders', 1)) == 1
+
+
+def test_a_third_sigint_interrupts_a_blocking_cleanup(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import logging, signal, threading
+        async def workers(bus):
+            yield [bus.worker(lambda event: None, queue='orders')]
+            signal.raise_signal(signal.SIGINT)
+            logging.info('still cleaning up')
+            signal.raise_signal(signal.SIGINT)
+            threading.Event().wait()''')
+    with application.start('jobs:workers') as worker:
+        worker.send_signal(signal.SIGINT)
+        assert worker.wait_exit() == 130 and worker.count('still cleaning up') == 1 and not worker.count('Traceback')
+
+
+def test_the_handler_of_the_application_gets_the_second_sigint(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import asyncio, logging, signal
+        async def replace_handler(event):
+            signal.signal(signal.SIGINT, lambda *arguments: logging.info('own handler'))
+            logging.info('replaced')
+        async def workers(bus):
+            yield [bus.worker(replace_handler, queue='orders')]
+            signal.raise_signal(signal.SIGINT)
+            await asyncio.sleep(0)''')
+    with application.start('jobs:workers') as worker:
+        publish(file_bus, 'orders', 'quick')
+        worker.wait_for('replaced')
+        worker.send_signal(signal.SIGINT)
+        assert worker.wait_exit() == 0 and worker.count('own handler') == 2
+
+
 def test_a_first_signal_does_not_interrupt_the_cleanup_after_a_failure(tmp_path, file_bus):
     application = Application(tmp_path, file_bus.url(), jobs='''
         import os, signal

@@ -99,3 +99,22 @@ async def stopped() -> None:
             del _stop_events[loop]
             for number in SIGNALS:
                 loop.remove_signal_handler(number)
+
+
+def defer_interrupt() -> None:
+    """Raise the KeyboardInterrupt of the next ^C between two callbacks of the running loop.
+
+    At an arbitrary line, the exception can lose a task's wakeup, and asyncio.run() then waits for
+    that task forever. A further ^C raises immediately, so that it also interrupts a blocked loop.
+    The program's own handler stays."""
+    if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+        return
+    loop = asyncio.get_running_loop()
+
+    def on_interrupt(*arguments: object) -> None:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        loop.call_soon_threadsafe(signal.default_int_handler, signal.SIGINT, None)
+
+    # the signal wakes the loop, and the loop's close restores the default handler
+    loop.add_signal_handler(signal.SIGINT, lambda: None)
+    signal.signal(signal.SIGINT, on_interrupt)
