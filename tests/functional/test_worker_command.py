@@ -306,6 +306,38 @@ def test_the_handler_of_the_application_gets_the_second_sigint(tmp_path, file_bu
         assert worker.wait_exit() == 0 and worker.count('own handler') == 2
 
 
+def test_a_sigint_after_the_close_of_the_loop_raises_immediately(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import atexit, logging, signal
+        @atexit.register
+        def interrupt():
+            try:
+                signal.raise_signal(signal.SIGINT)
+            except KeyboardInterrupt:
+                logging.info('interrupted')
+        def handle(event):
+            pass''')
+    with application.start('jobs:handle', '--queue', 'orders') as worker:
+        assert worker.stop() == 0 and worker.count('INFO interrupted') == 1 and not worker.count('Traceback')
+
+
+def test_a_second_sigint_after_a_failure_is_raised_between_callbacks(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import asyncio, logging, signal
+        async def workers(bus):
+            try:
+                yield [bus.worker(lambda event: None, queue='missing', declare=False)]
+            finally:
+                signal.raise_signal(signal.SIGINT)
+                for iteration in range(10):  # the loop handles the first signal
+                    await asyncio.sleep(0)
+                signal.raise_signal(signal.SIGINT)
+                logging.info('still cleaning up')
+                await asyncio.Event().wait()''')
+    status, log = application.fail('jobs:workers')
+    assert status == 130 and 'INFO still cleaning up' in log, log
+
+
 def test_a_first_signal_does_not_interrupt_the_cleanup_after_a_failure(tmp_path, file_bus):
     application = Application(tmp_path, file_bus.url(), jobs='''
         import os, signal
