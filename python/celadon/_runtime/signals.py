@@ -61,8 +61,8 @@ def _keep_replacing_handlers(loop: asyncio.AbstractEventLoop) -> None:
 
 
 async def stopped() -> None:
-    """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. A second signal
-    ends the process immediately, unless the event loop is blocked.
+    """Wait for SIGTERM or ^C, in the main thread. Any number of tasks may wait. After the event
+    loop has handled that signal, SIGTERM kills the process, and ^C raises KeyboardInterrupt.
 
     This replaces the handlers of both signals, so do not call it under a web server such as
     uvicorn. A later loop.add_signal_handler() takes its signal away from stopped(), but a later
