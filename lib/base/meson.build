@@ -1,2 +1,2 @@
-sources += files('assert.c', 'base64.c', 'binding_key.c', 'broker_error.c', 'buf.c', 'error.c', 'glob.c', 'json.c', 'json_values.c', 'leak_check.c', 'memory_limit.c', 'random.c', 'scan.c', 'seen.c', 'uuid.c', 'version.c', 'wall_clock.c')
+sources += files('assert.c', 'base64.c', 'binding_key.c', 'broker_error.c', 'buf.c', 'delay_format.c', 'error.c', 'glob.c', 'json.c', 'json_values.c', 'leak_check.c', 'memory_limit.c', 'random.c', 'scan.c', 'seen.c', 'uuid.c', 'version.c', 'wall_clock.c')
 unit_tests += files('broker_error_test.c', 'buf_test.c', 'digits_test.c', 'error_test.c', 'glob_test.c', 'json_cost_test.c', 'json_test.c', 'leak_check_test.c', 'memory_limit_test.c', 'plain_test.c', 'random_test.c', 'scan_test.c', 'seen_test.c', 'version_test.c')
