@@ -193,6 +193,79 @@ TEST(settings_that_would_leak_a_secret_or_lose_events_are_errors)
                 check_error(cases[i].route, cases[i].error);
 }
 
+TEST(a_delay_is_a_duration_with_a_unit)
+{
+        static const struct {
+                const char *text;
+                int64_t ms;
+        } valid[] = {{"0", 0},         {"0s", 0},          {"1ms", 1},
+                     {"1.5s", 1500},   {"10m", 600000},    {"10 minutes", 600000},
+                     {" 90S ", 90000}, {"1h30m", 5400000}, {"100d", INT64_C(8640000000)}};
+        static const char *const invalid[] = {"600",
+                                              "600000",
+                                              "1.5",
+                                              "-5s",
+                                              "+5s",
+                                              "1,5s",
+                                              "1e3s",
+                                              "1M",
+                                              "1w",
+                                              "PT10M",
+                                              "00:10",
+                                              "s",
+                                              "0.0001s",
+                                              "100d1ms",
+                                              "101d",
+                                              "1s, 2s",
+                                              "30s 1m",
+                                              "2027-01-04T12:00:00Z",
+                                              "99999999999999999999999d"};
+        int64_t ms;
+
+        for (size_t i = 0; i < sizeof(valid) / sizeof(valid[0]); i++) {
+                CHECK(!bridge_property_parse(BRIDGE_PROPERTY_DELAY, valid[i].text, &ms));
+                CHECK(ms == valid[i].ms);
+        }
+        for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
+                if (!bridge_property_parse(BRIDGE_PROPERTY_DELAY, invalid[i], &ms))
+                        CHECK_STR(invalid[i], "an invalid delay");
+}
+
+TEST(a_delay_needs_a_queue_and_a_plain_message)
+{
+        static const struct {
+                const char *to, *error;
+        } cases[] = {
+                {"queue: q, delay: 600", "\"delay\" is \"600\"; use a duration with a unit"},
+                {"queue: q, delay: 101d", "at most 100 days"},
+                {"queue: q, delay: '{headers.Authorization}'", "that is not a secret"},
+                {"queue: q, properties: {delay: 1s}", "\"delay\""},
+                {"exchange: e, delay: 1s", "applies only to a \"queue\""},
+                {"exchange: e, routing_key: '{query.queue}', delay: 1s", "applies only to a \"queue\""},
+                {"notifications: {event_type: a}, delay: 1s", "applies only to a \"queue\""},
+                {"rpc: {topic: t, method: m, cast: true}, delay: 1s", "applies only to a \"queue\""},
+                {"queue: q, reply: true, delay: 1s", "remove \"delay\""},
+                {"queue: q, delay: 1s, properties: {priority: 1}", "remove \"priority\" or \"delay\""},
+                {"queue: q, delay: 1s, properties: {expiration: 1h}", "remove \"expiration\" or \"delay\""},
+                {"queue: celadon.delay.10m, delay: 1s", "name the queue that receives"},
+        };
+        char lines[TEST_LINES_BYTES], route[512];
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                snprintf(route, sizeof(route), "{name: b, from: {http: /b}, to: {%s}}", cases[i].to);
+                check_error(route, cases[i].error);
+        }
+        snprintf(route, sizeof(route), "{name: b, from: {http: /b}, to: {queue: q%0235d, delay: 1s}}", 0);
+        check_error(route, "use at most 235 bytes");
+        snprintf(route, sizeof(route), "- {name: b, from: {http: /b}, to: {queue: q%0234d, delay: 1s}}", 0);
+        cel_auto(bridge_config) *config = parse(route, lines);
+        CHECK(config);
+        CHECK(!test_try_config("transport: rabbit://a@h/\ndeclare: false\nhttp: {listen: '127.0.0.1:80'}\n"
+                               "routes: [{name: a, from: {http: /a}, to: {queue: q, delay: 1s}}]\n",
+                               lines));
+        CHECK(strstr(lines, "\"to.delay\" declares"));
+}
+
 TEST(a_wrong_placeholder_is_reported_with_the_valid_placeholders)
 {
         static const char *const wrong[] = {"{type}",        "{event_types}", "{json:a}",
