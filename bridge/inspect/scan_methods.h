@@ -29,6 +29,7 @@ typedef struct scan_pass {
         cel_time late;       /* when the pass ends with BRIDGE_SCAN_LATE */
 
         uint64_t counted, visited; /* the queue's messages at the start, and those that have arrived */
+        uint64_t too_late;         /* messages that the pass needed, but got only after its end */
         uint64_t requeued;         /* by scan_by_requeueing() */
         uint64_t
                 ready_after; /* the ready messages that a quorum queue must have after the pass; 0: not checked */
