@@ -116,6 +116,15 @@ def test_a_tile_of_queue_counts_tells_omitted_zeros_from_a_disconnected_broker(t
 
 
 @pytest.mark.long
+def test_the_tile_of_waiting_events_adds_ready_held_and_prefetched_events(tmp_path):
+    tile, = [panel for panel in DASHBOARD['panels'] if panel['title'] == 'Waiting events']
+    series = {'queue_messages{queue="q",use="source"}': '5', 'held{route="r"}': '20', 'prefetched': '300', 'inflight{route="r"}': '4000'}
+    inputs = [{'series': f'celadon_bridge_{name}', 'values': values} for name, values in series.items()]
+    check = {'expr': re.sub(r'\$\w+', '.*', tile['targets'][0]['expr']), 'eval_time': '0m', 'exp_samples': [{'value': 325}]}
+    check_rules(tmp_path, [], '1m', [{'interval': '1m', 'input_series': inputs, 'promql_expr_test': [check]}])
+
+
+@pytest.mark.long
 def test_every_query_runs_in_a_prometheus_that_scrapes_a_bridge(tmp_path, api, ask):
     bus = FileBus(tmp_path / 'bus.db')
     certificate, key = Certificates(str(tmp_path)).client('celadon', days=-1)

@@ -7,18 +7,20 @@ import pathlib
 import re
 import socket
 import subprocess
+import urllib.error
 import urllib.request
 
 import pytest
 
 from oracle import notification
-from parts import Admin, FileBus, bridge_config, poll, process, program, route, run_program
+from parts import Admin, Feed, FileBus, bridge_config, poll, process, program, route, run_program
 from parts.admin import value
 from parts.browser import Browser
 from parts.terminal import Terminal
 from parts.waiting import PATIENCE_S
 
 TITLE = f'Celadon bridge on {socket.gethostname()}'
+ROOT = pathlib.Path(__file__).parents[2]
 HOSTILE = '<img src=x onerror="document.title=1">'
 SPLIT_WORDS = """const split = [], texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = document.createRange()
                  while (texts.nextNode()) for (const word of texts.currentNode.data.matchAll(/\\w+/g)) {
@@ -62,6 +64,124 @@ def test_the_page_follows_a_bridge_and_takes_text_for_text(bus, api, start_bridg
 
     assert bridge.drain() == 0
     browser.wait_for('no response')
+
+
+def read_row(browser, name):
+    """The cells of a route's row, by their column."""
+    heads, *rows = browser.run("return [...document.querySelectorAll('#routes tr:not(.groups)')].map(row => [...row.cells].map(c => c.innerText))")
+    return next(dict(zip(heads, row)) for row in rows if row[0].split()[0] == name)
+
+
+@pytest.mark.long
+def test_the_page_shows_waiting_events_and_old_dead_letters_and_fades_while_the_bridge_is_stopped(tmp_path, api, start_bridge, browser):
+    bus = FileBus(tmp_path / 'bus.db')
+    api.respond = lambda request: 422
+    names = [f'shop{number}' for number in range(5)]
+    config = bridge_config(bus.url(), *(route(api.url, name, pool=f'<b>{name}') for name in names), admin={'listen': f'127.0.0.1:{process.free_port()}'})
+    first = start_bridge(config, services=False).ready()
+    admin = Admin(first)
+    bus.publish(notification(1), notification(2))
+    admin.wait_for('/status', lambda response: response.json()['dead_letters']['messages'] == 10 and response.json()['cpu_seconds'] > 0.5)
+    admin.post('/routes/shop0/pause')
+    bus.publish(notification(3), exchange='', key='<b>shop0')
+    browser.resize(1280)
+    browser.open(f'{admin.address}/')
+    browser.wait_for('shop0')
+    poll(lambda: read_row(browser, 'shop0')['Waiting'] == '1', 'the waiting event')
+    assert 'from <b>shop0' in read_row(browser, 'shop0')['Route']
+
+    def opacity():
+        return float(browser.run("return getComputedStyle(document.querySelector('main')).opacity"))
+
+    assert first.drain() == 0
+    since = re.search(r'no response from the bridge since [\d: -]{19} UTC', browser.wait_for('no response'))[0]
+    assert browser.run('return document.title').startswith(since) and opacity() < 1
+    browser.screenshot(tmp_path / 'stopped.png')
+
+    api.respond = lambda request: 200
+    start_bridge(config, services=False).ready()
+    shown = browser.wait_for('queue celadon.dead.shop0 has 2 dead letters; for the causes: celadon bridge dead-letters summary CONFIG --route shop0',
+                             '4 dead letters in 2 further queues', '\nready\n')
+    assert not re.search(r'-\d+ % CPU', shown) and read_row(browser, 'shop0')['Dead'] == '0'
+    assert browser.run('return document.title') == TITLE and opacity() == 1
+    browser.screenshot(tmp_path / 'restarted.png')
+
+
+@pytest.mark.long
+def test_the_page_names_the_cause_of_an_outage(tmp_path, start_bridge, browser):
+    bridge = start_bridge(bridge_config('rabbit://guest:guest@127.0.0.1:1/', route('http://127.0.0.1:1/'), admin={'listen': '127.0.0.1:0'}), services=False)
+    browser.open(f'{Admin(bridge).address}/')
+    browser.wait_for('not connected to RabbitMQ since 20', '127.0.0.1 port 1: Connection refused', 'no counts')
+    assert browser.run('return document.title') == f'not ready - {TITLE}'
+    browser.screenshot(tmp_path / 'page.png')
+
+
+@pytest.mark.long
+def test_the_page_shows_an_unknown_count_and_names_a_route_with_delayed_messages(tmp_path, api, ask, browser):
+    now = {'name': 'now', 'from': {'http': '/now'}, 'to': {'queue': 'jobs'}}
+    routes = [{'name': queue, 'from': {'queue': queue}, 'to': {'url': api.url}} for queue in ('jobs', 'missing')]
+    bridge, _ = ask(FileBus(tmp_path / 'bus.db').url(), now, *routes, admin={'listen': '127.0.0.1:0'})
+    browser.open(f'{Admin(bridge).address}/')
+    browser.wait_for('from jobs')
+    poll(lambda: [read_row(browser, name)['Waiting'] for name in ('jobs', 'missing', 'now')] == ['0', '?', ''], 'the counts')
+
+
+@pytest.fixture
+def start_proxy(tmp_path):
+    """A function that starts nginx in front of an admin API, as the manual shows it, and returns nginx's host and port."""
+    servers = []
+
+    def start(admin):
+        location = re.search(r'^```nginx\n(.*?)^```$', (ROOT / 'docs/operations/admin-api.md').read_text(), re.MULTILINE | re.DOTALL)[1]
+        location = location.replace('http://127.0.0.1:9180', admin.address).replace('/etc/nginx', str(tmp_path))
+        address = f'127.0.0.1:{process.free_port()}'
+        folders = ''.join(f'{kind}_temp_path {tmp_path};' for kind in ('client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'))
+        (tmp_path / 'celadon.htpasswd').write_text('ops:{PLAIN}secret\n')
+        (tmp_path / 'nginx.conf').write_text(f'daemon off; master_process off; pid {tmp_path}/pid; error_log stderr notice; events {{}}\n'
+                                             f'http {{ access_log off; {folders} server {{ listen {address}; {location} }} }}')
+        servers.append(process.spawn(['nginx', '-p', tmp_path, '-c', tmp_path / 'nginx.conf'], stderr=subprocess.PIPE, text=True))
+        log = Feed('log of nginx')
+        process.follow(servers[-1].stderr, log.append)
+        log.first(lambda line: 'event method' in line, what='nginx to start')
+        return address
+
+    yield start
+    for server in servers:
+        process.end(server)
+
+
+@pytest.mark.long
+def test_behind_the_manuals_proxy_a_bookmark_with_a_password_works_and_nothing_can_be_changed(tmp_path, api, start_bridge, start_proxy, browser):
+    bridge = start_bridge(bridge_config(FileBus(tmp_path / 'bus.db').url(), route(api.url), admin={'listen': '127.0.0.1:0'})).ready()
+    address = start_proxy(Admin(bridge))
+    browser.open(f'http://ops:secret@{address}/celadon/')
+    browser.wait_for('instances', 'runs')
+
+    def status_of(method, path, **headers):
+        try:
+            with urllib.request.urlopen(urllib.request.Request(f'http://{address}/celadon/{path}', method=method, headers=headers)) as response:
+                return response.status
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    login = 'Basic b3BzOnNlY3JldA=='
+    assert status_of('GET', 'status') == 401
+    assert status_of('GET', 'status', Authorization=login, Host='ops.example.com') == 200
+    assert status_of('POST', 'routes/instances/pause', Authorization=login) == 403
+
+
+def test_each_colour_of_text_has_the_contrast_that_wcag_requires():
+    def luminance(colour):
+        channels = [byte / 255 for byte in bytes.fromhex(colour if len(colour) == 6 else re.sub('(.)', r'\1\1', colour))]
+        linear = [channel / 12.92 if channel <= 0.04045 else ((channel + 0.055) / 1.055) ** 2.4 for channel in channels]
+        return 0.2126 * linear[0] + 0.7152 * linear[1] + 0.0722 * linear[2]
+
+    light, dark = re.findall(r':root {(.*?)}', (ROOT / 'bridge/page/page.css').read_text(), re.DOTALL)
+    for scheme in light, dark:
+        colours = dict(re.findall(r'--(\w+): #(\w+)', scheme))
+        for name in 'text', 'quiet', 'good', 'warn', 'bad':
+            darker, lighter = sorted(luminance(colours[each]) for each in (name, 'back'))
+            assert (lighter + 0.05) / (darker + 0.05) >= 4.5, colours[name]
 
 
 def test_nothing_is_green_while_text_is_selected_or_the_bridge_is_frozen(tmp_path, api, start_bridge, browser):

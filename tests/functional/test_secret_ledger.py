@@ -155,6 +155,21 @@ def test_broker_urls_in_a_bridge_and_in_a_c_worker(sandbox, canaries, broker_url
     assert_no_leak(canaries)
 
 
+def test_broker_urls_in_the_status_of_a_bridge(sandbox, canaries, broker_urls):
+    pages = []
+    for url in broker_urls:
+        config = {'transport': url, 'admin': {'listen': f'127.0.0.1:{ADMIN_PORT}'},
+                  'routes': [{'name': 'jobs', 'from': {'queue': 'jobs'}, 'to': {'url': API}}]}
+        bridge = start(sandbox, 'bridge', write(sandbox, json.dumps(config, ensure_ascii=False)))
+        with contextlib.suppress(AssertionError, ConnectionError):  # the bridge has refused the URL or the login, and has exited
+            bridge.wait_for('TRANSPORT-DOWN')
+            pages.append(sandbox.call(fetch, ADMIN_PORT, 'GET', '/status'))
+        bridge.kill()
+    assert any('not connected to RabbitMQ since' in page for page in pages)
+    canaries.search('\n'.join(pages))
+    assert_no_leak(canaries)
+
+
 def test_a_private_key_in_the_place_of_its_path(sandbox, canaries):
     write(sandbox, canaries.plant('-----BEGIN PRIVATE KEY-----\n<secret>\n-----END PRIVATE KEY-----', canaries.invent('base64')), 'key')
     for option in 'ssl_key_file', 'ssl_cert_file':

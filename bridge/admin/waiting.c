@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The events that wait for a route: the ready messages of its queues, and the unacknowledged events in this bridge.
+ *
+ * A sum without one of its queues would look like a short backlog. So the whole sum is unknown if one count is unknown. */
+#include "bridge/admin/routes.h"
+
+#include "bridge/route/source.h"
+#include "bridge/text/json.h"
+
+typedef struct ready_count {
+        const bridge_backlog *backlog;
+        const bridge_broker *broker;
+        uint64_t messages;
+} ready_count;
+
+/* For a quorum queue without a leader, RabbitMQ reports no messages and no consumers. A queue that a route consumes has a consumer. */
+static bool may_lack_leader(const bridge_broker *broker, const cel_queue_state *state)
+{
+        return broker->is_rabbit && state->messages == 0 && state->consumers == 0;
+}
+
+static int add_ready_messages(const char *name, void *arg)
+{
+        ready_count *count = arg;
+        const bridge_backlog_queue *queue = bridge_backlog_find(count->backlog, count->broker, name);
+
+        if (!queue || may_lack_leader(count->broker, &queue->state))
+                return CEL_ENOTFOUND;
+        count->messages += queue->state.messages;
+        return 0;
+}
+
+/* Returns false if a queue of the source has no count. */
+static bool add_source(ready_count *count, const bridge_source *source)
+{
+        for (size_t i = 0; i < source->inlets_n; i++) {
+                const bridge_inlet *inlet = &source->inlets[i];
+
+                if (inlet->unneeded) /* a backlog queue that does not exist */
+                        continue;
+                count->broker = inlet->broker;
+                if (!inlet->broker || !bridge_broker_is_ready(inlet->broker))
+                        return false;
+                int r = inlet->own
+                                ? add_ready_messages(source->route->own_queue, count)
+                                : bridge_source_each_queue(&source->config->from, add_ready_messages, count);
+                if (r < 0)
+                        return false;
+        }
+        return true;
+}
+
+static int add_queue_name(const char *name, void *names)
+{
+        return json_array_append_new(names, bridge_json_text(name));
+}
+
+void bridge_route_set_waiting(json_t *json, const bridge_backlog *backlog, const bridge_route *route)
+{
+        const bridge_source_config *from = &route->config->from;
+        const bridge_source *shared = route->shared_source;
+        ready_count ready = {.backlog = backlog};
+
+        if (bridge_source_kinds[from->kind].has_requests) /* the bridge does not poll RPC queues */
+                return;
+        json_t *names = json_array();
+        bridge_source_each_queue(from, add_queue_name, names);
+        json_object_set_new(json, "source_queues", names);
+        json_object_set_new(json, "shares_source", json_boolean(from->shared));
+
+        if ((from->shared && !shared) || bridge_route_main_source(route)->inlets_n == 0)
+                return;
+        if (!add_source(&ready, &route->source) || (shared && !add_source(&ready, shared)))
+                return;
+        uint64_t waiting = ready.messages + bridge_route_held(route) + bridge_route_prefetched(route) +
+                           (shared ? bridge_source_backlog(shared).messages : 0);
+        json_object_set_new(json, "waiting", json_integer((json_int_t)waiting));
+}
+
+uint64_t bridge_count_prefetched(const bridge_fleet *fleet)
+{
+        uint64_t n = 0;
+
+        for (size_t i = 0; i < fleet->routes_n; i++)
+                n += bridge_route_prefetched(fleet->routes[i]);
+        for (size_t i = 0; i < fleet->shared.n; i++)
+                n += bridge_source_backlog(fleet->shared.all[i].source).messages;
+        return n;
+}
