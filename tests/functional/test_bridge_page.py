@@ -119,10 +119,12 @@ def test_the_page_names_the_cause_of_an_outage(tmp_path, start_bridge, browser):
 @pytest.mark.long
 def test_the_page_shows_an_unknown_count_and_names_a_route_with_delayed_messages(tmp_path, api, ask, browser):
     now = {'name': 'now', 'from': {'http': '/now'}, 'to': {'queue': 'jobs'}}
+    later = {'name': 'later', 'from': {'http': '/later'}, 'to': {'queue': 'jobs', 'delay': '1h'}}
     routes = [{'name': queue, 'from': {'queue': queue}, 'to': {'url': api.url}} for queue in ('jobs', 'missing')]
-    bridge, _ = ask(FileBus(tmp_path / 'bus.db').url(), now, *routes, admin={'listen': '127.0.0.1:0'})
+    bridge, _ = ask(FileBus(tmp_path / 'bus.db').url(), now, later, *routes, admin={'listen': '127.0.0.1:0'})
     browser.open(f'{Admin(bridge).address}/')
-    browser.wait_for('from jobs')
+    shown = browser.wait_for('from jobs')
+    assert shown.count('Delayed messages wait in the broker') == 1 and shown.index('/later') < shown.index('Delayed messages')
     poll(lambda: [read_row(browser, name)['Waiting'] for name in ('jobs', 'missing', 'now')] == ['0', '?', ''], 'the counts')
 
 

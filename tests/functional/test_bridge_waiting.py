@@ -142,6 +142,20 @@ def test_parked_events_do_not_count_and_top_says_so(tmp_path, api, start_bridge)
 
 
 @pytest.mark.long
+def test_delayed_messages_are_counted_nowhere_and_top_says_so(bus, api, ask):
+    inbound = [{'name': name, 'from': {'http': f'/{name}'}, 'to': {'queue': 'shop', **more}}
+               for name, more in (('now', {}), ('later', {'delay': '1h'}), ('soon', {'delay': '{headers.delay}'}))]
+    bridge, client = ask(bus.url(), *inbound, consumer('shop', api.url), admin=ADMIN)
+    admin = Admin(bridge.ready())
+    assert client.send('/later', '{}')[0] == 202
+    poll(lambda: any(name.startswith('celadon.delay.') and queue.ready for name, queue in bus.queues().items()), 'the message in a step queue')
+    wait_for_waiting(admin, shop=0)
+    shown = top(admin)
+    assert 'Delayed messages of later and 1 more route wait in the broker, and are not counted.' in shown
+    assert 'celadon.delay.' not in shown + admin.ask('/status').text + admin.ask('/metrics').text
+
+
+@pytest.mark.long
 def test_a_narrow_terminal_lists_the_routes_with_a_backlog_or_an_unknown_count(tmp_path, api, start_bridge):
     bus = FileBus(tmp_path / 'bus.db')
     fillers = [{'name': f'to-{name}', 'from': {'http': f'/{name}'}, 'to': {'queue': name}} for name in ('idle', 'shop')]
