@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import socket
+from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -158,6 +159,36 @@ def test_a_null_handler_of_the_root_logger_hides_no_failure(tmp_path, file_bus):
     assert log_of_a_failure(Application(tmp_path, file_bus.url(), jobs=JOBS, shop=shop), file_bus, 'shop:fail').count('booking') == 1
 
 
+WRAPPER = '''
+    import logging, logging.handlers, sys
+
+    class Exporter(logging.Handler):
+        def emit(self, record):
+            pass
+
+    class Forwarder(logging.handlers.QueueHandler):
+        def enqueue(self, record):
+            print('own:', record.getMessage(), file=sys.stderr)
+
+    logging.root.addHandler(%s)'''
+
+
+@pytest.mark.parametrize('handler, setup, counts', [
+    ('Exporter()', '', [0, 1, 1, 0]),
+    ('Exporter()', 'logging.root.handlers.clear()', [1, 1, 1, 0]),
+    ('Exporter()', 'logging.root.addHandler(logging.StreamHandler())', [0, 1, 1, 0]),
+    ('logging.NullHandler()', '', [1, 1, 1, 0]),
+    ('Forwarder(None)', '', [0, 1, 1, 1])], ids=['exporter', 'removed exporter', 'exporter and own handler', 'null handler', 'queue handler'])
+def test_a_handler_that_precedes_the_command_neither_hides_nor_doubles_a_line(tmp_path, file_bus, handler, setup, counts):
+    application = Application(tmp_path, file_bus.url(), jobs=JOBS, sitecustomize=WRAPPER % handler, shop=f'import logging\nfrom jobs import fail\n{setup}')
+    application.environment['PYTHONPATH'] += f':{tmp_path}'
+    publish(file_bus, 'orders', 'apple')
+    with application.start('shop:fail', '--queue', 'orders', '--max-attempts', '1') as worker:
+        worker.wait_for('NOTIFICATION-DEAD-LETTER')
+        assert worker.stop() == 0
+    assert [worker.count(text) for text in ('booking', 'deprecated', 'WORKER-HANDLER-FAILED', 'own: WORKER-READY')] == counts
+
+
 def test_a_configured_root_logger_keeps_its_level_and_format_and_gets_the_workers_lines(tmp_path, file_bus):
     worker = log_of_a_failure(Application(tmp_path, file_bus.url(), jobs=JOBS, shop=OWN_HANDLER % ''), file_bus, 'shop:fail')
     assert [worker.count(text) for text in ('booking', 'deprecated', 'WORKER-READY', 'own: WORKER-READY')] == [0, 1, 1, 1]
@@ -221,6 +252,21 @@ def test_a_stop_says_what_it_waits_for_and_finishes_those_attempts(application, 
             (application.folder / name).touch()
         assert worker.wait_exit() == 0
     assert [(queue.ready, queue.unacked) for queue in file_bus.queues().values()] == [(0, 0)] * 3
+
+
+@pytest.mark.parametrize('error, queue', [('ValueError', 'orders'), ('celadon.Reject', 'orders.dead')])
+def test_a_failure_during_a_stop_uses_no_attempt_but_a_rejection_counts(tmp_path, file_bus, error, queue):
+    publish(file_bus, 'orders', 'pear')
+    application = Application(tmp_path, file_bus.url(), jobs=f'''
+        import asyncio, signal, celadon
+        async def handle(event):
+            signal.raise_signal(signal.SIGTERM)
+            for iteration in range(100):  # the loop begins the stop
+                await asyncio.sleep(0)
+            raise {error}('pears have no price')''')
+    with application.spawn('jobs:handle', '--queue', 'orders', '--max-attempts', '1') as worker:
+        assert worker.wait_exit() == 0
+    assert {name: state.ready for name, state in file_bus.queues().items() if state.ready} == {queue: 1}
 
 
 def test_a_stop_requeues_the_event_of_a_late_thread(application, file_bus):
@@ -392,3 +438,87 @@ def test_a_child_of_the_import_dies_of_its_signal_and_a_later_child_does_not_kee
 def is_listening(port):
     with socket.socket() as client:
         return client.connect_ex(('127.0.0.1', port)) == 0
+
+
+# --- Process pools -----------------------------------------------------------------------------
+
+POOLS = '''
+    import ctypes, functools, logging, multiprocessing, os, sys
+    forks = multiprocessing.get_context('fork')
+
+    def hang_in_c():
+        lock, mutex = ctypes.CDLL(None).pthread_mutex_lock, ctypes.create_string_buffer(64)
+        lock(mutex)
+        print('hanging', file=sys.stderr, flush=True)
+        lock(mutex)
+
+    def convert(pool, event):
+        logging.info('process %d has the child %d', os.getpid(), pool.apply(hang_in_c if event.payload == 'hang' else os.getpid))
+
+    async def workers(bus):
+        with forks.Pool(1) as pool:
+            yield [bus.worker(functools.partial(convert, pool), queue='images', timeout=0.1)]'''
+IMPORTED_POOL = 'import functools, pools\nconvert = functools.partial(pools.convert, pools.forks.Pool(1))'
+POOLS_OF_THE_START = ['pools:workers', 'imported:convert --queue images --timeout 0.1']
+
+
+def start_pool(folder, bus, arguments, payload):
+    publish(bus, 'images', payload)
+    return Application(folder, bus.url(), pools=POOLS, imported=IMPORTED_POOL).start(*arguments.split())
+
+
+def read_process_ids(worker):
+    return map(int, re.search(r'process (\d+) has the child (\d+)', worker.wait_for('has the child')).groups())
+
+
+def read_parent(pid):
+    """None for a process that has ended."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        state, parent = Path(f'/proc/{pid}/stat').read_text().rpartition(')')[2].split()[:2]
+        return None if state == 'Z' else int(parent)
+
+
+@pytest.mark.parametrize('arguments', POOLS_OF_THE_START)
+def test_the_sigint_of_a_terminal_stops_a_worker_with_an_idle_pool(tmp_path, file_bus, arguments):
+    with start_pool(tmp_path, file_bus, arguments, 'quick') as worker:
+        group, _ = read_process_ids(worker)
+        os.killpg(group, signal.SIGINT)
+        assert worker.wait_exit() == 0 and not worker.count('Traceback')
+
+
+@pytest.mark.parametrize('arguments', POOLS_OF_THE_START)
+def test_a_stop_ends_a_pool_whose_job_hangs_in_c(tmp_path, file_bus, arguments):
+    with start_pool(tmp_path, file_bus, arguments, 'hang') as worker:
+        worker.wait_for('hanging')
+        assert worker.stop() == 0
+    assert file_bus.queue('images').ready == 1
+
+
+def test_only_a_daemon_of_the_import_survives_a_sigint(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import multiprocessing, signal, sys
+        for is_daemon in False, True:
+            child = multiprocessing.get_context('fork').Process(target=signal.raise_signal, args=[signal.SIGINT], daemon=is_daemon)
+            child.start()
+            child.join()
+            print('status', child.exitcode, file=sys.stderr)
+        def handle(event):
+            pass''')
+    with application.start('jobs:handle', '--queue', 'orders') as worker:
+        assert [line for line in worker.log.items() if line.startswith('status')] == [f'status {-signal.SIGINT}', 'status 0']
+
+
+def test_the_child_of_a_killed_worker_obeys_each_sigterm(tmp_path, file_bus):
+    application = Application(tmp_path, file_bus.url(), jobs='''
+        import logging, os, time
+        def handle(event):
+            if not os.fork():
+                logging.info('process %d has the child %d', os.getppid(), os.getpid())
+                time.sleep(600)''')
+    with application.start('jobs:handle', '--queue', 'orders') as worker:
+        publish(file_bus, 'orders', 1)
+        parent, child = read_process_ids(worker)
+        worker.send_signal(signal.SIGKILL)
+        poll(lambda: read_parent(child) not in (parent, None), 'the orphan')
+        os.kill(child, signal.SIGTERM)
+        poll(lambda: read_parent(child) is None, 'the end of the orphan')

@@ -9,7 +9,8 @@ can receive a stop signal.
 
 multiprocessing ends its children with SIGTERM, and waits for them. But systemd sends SIGTERM to all
 processes of a service, and a handler whose child died of that signal would acknowledge unfinished
-work. So a child that has inherited the handler of stopped() obeys only its parent's SIGTERM."""
+work. So a child that has inherited the handler of stopped() obeys only its parent's SIGTERM,
+until that parent has ended."""
 from __future__ import annotations
 
 import asyncio
