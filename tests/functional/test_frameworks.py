@@ -68,6 +68,15 @@ class Project:
     def start_command(self):
         return Example(*read_command('shop.jobs'), **self._options)
 
+    def start_with_dotenv(self):
+        """Only the file .env names the broker and the project's database."""
+        folder, variables = self._options['cwd'], dict(self._options['env'], DJANGO_SETTINGS_MODULE='mysite.settings')
+        (folder / '.env').write_text(f'DATABASE={self._database}\nCELADON_URL={variables.pop("CELADON_URL")}\n')
+        (folder / 'mysite').mkdir()
+        (folder / 'mysite/settings.py').write_text("import os\nfrom settings import *\nDATABASES['default']['NAME'] = os.getenv('DATABASE', 'other.db')")
+        prefix, arguments = re.search(r'^(env .*) celadon worker (.*)', PAGE, re.MULTILINE).groups()
+        return Example(*prefix.split(), *WORKER_COMMAND, *arguments.split(), cwd=folder, env=variables)
+
     def manage(self, command):
         return Example(*PYTHON, '-m', 'django', command, **self._options)
 
@@ -96,7 +105,8 @@ def test_the_django_worker_books_the_orders_of_the_view_and_an_idle_uwsgi_logs_a
         uwsgi.log.first(lambda line: 'TRANSPORT-DOWN' in line)
 
 
-@pytest.mark.parametrize('start', [Project.start_command, lambda project: project.manage('bookings')], ids=['the command', 'own program'])
+@pytest.mark.parametrize('start', [Project.start_command, Project.start_with_dotenv, lambda project: project.manage('bookings')],
+                         ids=['the command', 'dotenv', 'own program'])
 def test_each_django_recipe_books_an_order(bus, tmp_path, start):
     project = Project(tmp_path, bus.url())
     with contextlib.closing(sqlite3.connect(tmp_path / 'shop.db')) as connection, connection:

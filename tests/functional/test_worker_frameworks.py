@@ -15,7 +15,7 @@ import sentry_sdk
 from parts import FileBus, poll
 from parts.example import wait_for_consumers
 from parts.worker_command import Application
-from test_frameworks import sentry  # noqa: F401, a fixture
+from test_frameworks import PAGE, sentry  # noqa: F401, a fixture
 from test_python_postgres import cursor, server  # noqa: F401, fixtures
 
 pytestmark = pytest.mark.long
@@ -190,7 +190,7 @@ DJANGO = '''
     import asyncio, contextlib, logging, time, uuid
     from asgiref.sync import sync_to_async
     from django.core.cache import cache
-    from django.db import IntegrityError, connection, models, transaction
+    from django.db import DatabaseError, IntegrityError, connection, models, transaction
 
     cache.user = 'the import'
 
@@ -201,9 +201,6 @@ DJANGO = '''
 
         class Meta:
             app_label, db_table = 'shop', 'booking'
-
-    def atomic(event):
-        return transaction.atomic()
 
     def handle(event):
         if cache.user:
@@ -218,10 +215,18 @@ DJANGO = '''
     async def handle_async(event):
         await sync_to_async(transaction.atomic(handle))(event)
 
-    def catch_duplicate(event):
-        booking = Booking.objects.create(number=event.payload, attempt=event.attempt)
-        with contextlib.suppress(IntegrityError), transaction.atomic(savepoint=event.attempt > 1):
-            Booking.objects.create(id=booking.id)
+    def catch_duplicate(event):  # without a savepoint, the caught error rolls the attempt back
+        handle(event)
+        if event.payload % 10 == 5:
+            with contextlib.suppress(IntegrityError), transaction.atomic(savepoint=event.attempt > 1):
+                Booking.objects.create(id=Booking.objects.filter(number=event.payload).first().id)
+
+    def catch_failed_read(event):  # Django does not note this error
+        handle(event)
+        with contextlib.suppress(DatabaseError), transaction.atomic() if event.attempt > 1 else contextlib.nullcontext():
+            Booking.objects.filter(number=models.F('number') / 0).count()
+
+    decorated = transaction.atomic(catch_duplicate)
 
     def lose_connection(event):
         with connection.cursor() as cursor:
@@ -237,12 +242,13 @@ DJANGO = '''
 
 
 def django_application(folder, url, server):  # noqa: F811
-    application = Application(folder, url, settings=SETTINGS % server, cache_backend=CACHE_BACKEND, shop=DJANGO)
+    atomic = re.search(r'^def atomic.*\n(?: .*\n)+', PAGE, re.MULTILINE)[0]
+    application = Application(folder, url, settings=SETTINGS % server, cache_backend=CACHE_BACKEND, shop=f'{textwrap.dedent(DJANGO)}\n{atomic}')
     application.environment['DJANGO_SETTINGS_MODULE'] = 'settings'
     return application
 
 
-@pytest.mark.parametrize('arguments', ['shop:handle --around shop:atomic', 'shop:handle_async'])
+@pytest.mark.parametrize('arguments', ['shop:catch_duplicate --around shop:atomic', 'shop:handle_async'])
 def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, cursor, arguments):  # noqa: F811
     worker = check_ledger(django_application(tmp_path, bus.url(), server), bus, cursor, *arguments.split())
     assert re.search('isolated frameworks: .*Django', worker.wait_for('WORKER-STARTING'))
@@ -250,13 +256,53 @@ def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, c
     check_each_line_appears_once(worker)
 
 
-def test_a_silent_rollback_of_django_is_retried(tmp_path, server, cursor):  # noqa: F811
+@pytest.mark.parametrize('target', ['shop:catch_duplicate', 'shop:catch_failed_read'])
+def test_a_silent_rollback_of_django_is_retried(tmp_path, server, cursor, target):  # noqa: F811
     bus = FileBus(tmp_path / 'bus.db')
     cursor.execute(NEW_TABLE)
-    with django_application(tmp_path, bus.url(), server).start('shop:catch_duplicate', '--queue', 'orders', '--around', 'shop:atomic') as worker:
-        publish(bus, [1])
+    with django_application(tmp_path, bus.url(), server).start(target, '--queue', 'orders', '--around', 'shop:atomic') as worker:
+        publish(bus, [5])
         worker.wait_for('Django will roll back')
-        poll(lambda: cursor.execute('SELECT number, attempt FROM booking') or cursor.fetchall() == [(1, 2)], 'the second attempt')
+        poll(lambda: cursor.execute('SELECT number, attempt FROM booking') or cursor.fetchall() == [(5, 2)], 'the second attempt')
+
+
+def test_djangos_decorator_loses_an_order_as_the_manual_warns(tmp_path, server, cursor):  # noqa: F811
+    bus = FileBus(tmp_path / 'bus.db')
+    cursor.execute(NEW_TABLE)
+    with django_application(tmp_path, bus.url(), server).start('shop:decorated', '--queue', 'orders', '--concurrency', '1') as worker:
+        publish(bus, [5, 6])
+        worker.wait_for('booked order 6')
+        assert worker.stop() == 0 and not worker.count('WORKER-RETRY')
+    cursor.execute('SELECT number FROM booking')
+    assert cursor.fetchall() == [(6,)] and not bus.queue('orders').ready
+
+
+@pytest.mark.parametrize('prefix, link', [('/shop', '/shop/orders'), (None, '/orders')])
+def test_each_kind_of_handler_gets_djangos_prefix_and_needs_no_valid_cache(tmp_path, prefix, link):
+    bus = FileBus(tmp_path / 'bus.db')
+    settings = f"SECRET_KEY = 'test'\nROOT_URLCONF = 'shop'\nFORCE_SCRIPT_NAME = {prefix!r}\nCACHES = {{'default': {{'BACKEND': 'unused.Cache'}}}}"
+    application = Application(tmp_path, bus.url(), settings=settings, shop='''
+        import logging
+        from asgiref.sync import sync_to_async
+        from django.urls import path, reverse
+        urlpatterns = [path('orders', print, name='orders')]
+
+        def in_thread(event):
+            logging.info('link %s', reverse('orders'))
+
+        async def in_task(event):
+            in_thread(event)
+
+        async def in_djangos_thread(event):
+            await sync_to_async(in_thread)(event)
+
+        async def workers(bus):
+            yield [bus.worker(handler, queue=handler.__name__) for handler in (in_thread, in_task, in_djangos_thread)]''')
+    for queue in 'in_thread', 'in_task', 'in_djangos_thread':
+        bus.publish(b'1', exchange='', key=queue)
+    with application.start('shop:workers', DJANGO_SETTINGS_MODULE='settings') as worker:
+        poll(lambda: worker.count('INFO link') >= 3, 'three links')
+        assert worker.stop() == 0 and worker.count(f'INFO link {link}') == 3 and not worker.count('Traceback')
 
 
 def test_a_thread_of_django_replaces_its_lost_connection(tmp_path, server):  # noqa: F811
@@ -299,7 +345,7 @@ def test_a_query_that_outlasts_its_timeout_is_reported_and_its_event_is_requeued
 
 SENTRY = '''
     import asyncio, logging, os, threading
-    import sentry_sdk
+    import celadon, sentry_sdk
     from sentry_sdk.integrations.logging import LoggingIntegration
 
     options = {} if 'DEFAULTS' in os.environ else {'integrations': [LoggingIntegration(event_level=logging.ERROR)]}
@@ -323,11 +369,17 @@ SENTRY = '''
     async def handle_async(event):
         begin(event)
         await asyncio.to_thread(barrier.wait)
-        fail(event)'''
+        fail(event)
+
+    def reject(event):
+        raise celadon.Reject(f'order {event.payload} was moved to queue other.dead: 100%s')
+
+    async def workers(bus):
+        yield [bus.worker(reject, queue=queue) for queue in ('orders', '100% mails')]'''
 
 
 @pytest.mark.parametrize('target', ['shop:handle', 'shop:handle_async'])
-def test_each_report_to_sentry_has_only_its_own_user_and_tags(tmp_path, sentry, target):  # noqa: F811
+def test_each_report_to_sentry_has_only_its_own_user_tags_and_trace(tmp_path, sentry, target):  # noqa: F811
     (dsn, documents), bus = sentry, FileBus(tmp_path / 'bus.db')
     application = Application(tmp_path, bus.url(), shop=SENTRY)
     with application.start(target, '--queue', 'orders', '--max-attempts', '1', SENTRY_DSN=dsn, no_proxy='127.0.0.1') as worker:
@@ -336,6 +388,20 @@ def test_each_report_to_sentry_has_only_its_own_user_and_tags(tmp_path, sentry, 
         assert worker.stop() == 0 and not worker.count('WORKER-SENTRY-SILENT')
     reports = {report['exception']['values'][-1]['type']: (report['user'], report['tags']) for report in documents if 'exception' in report}
     assert reports == {f'Error{number}': ({'id': str(number)}, {'service': 'shop', f'order_{number}': 'yes'}) for number in range(8)}
+    if hasattr(sentry_sdk, 'continue_trace'):  # an older SDK 1 gives an error no trace
+        assert len({report['contexts']['trace']['trace_id'] for report in documents if 'exception' in report}) == 8
+
+
+def test_sentry_groups_dead_letters_by_their_queue(tmp_path, sentry):  # noqa: F811
+    (dsn, documents), bus, queues = sentry, FileBus(tmp_path / 'bus.db'), ['orders', '100% mails']
+    for queue in queues:
+        bus.publish(b'1', b'2', exchange='', key=queue)
+    with Application(tmp_path, bus.url(), shop=SENTRY).start('shop:workers', SENTRY_DSN=dsn, no_proxy='127.0.0.1') as worker:
+        poll(lambda: worker.count('NOTIFICATION-DEAD-LETTER') == 4, 'four dead letters')
+        assert worker.stop() == 0
+    assert worker.count('was moved to queue 100% mails.dead: order 2 was moved to queue other.dead: 100%s') == 1
+    formats = [report['logentry']['message'] for report in documents if 'logentry' in report]
+    assert sorted(formats) == sorted(f'NOTIFICATION-DEAD-LETTER %s was moved to queue {queue.replace("%", "%%")}.dead: %s' for queue in 2 * queues)
 
 
 def test_the_log_says_whether_sentrys_defaults_report_no_failure(tmp_path, sentry):  # noqa: F811
