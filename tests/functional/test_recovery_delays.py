@@ -79,6 +79,18 @@ def test_no_command_reads_an_exit_queue_but_bus_get_does(bus):
     assert message['message_id'] == 'job' and not message.get('redelivered')
 
 
+@pytest.mark.parametrize('bus', ['file'], indirect=True)
+def test_where_says_that_it_has_not_searched_a_routes_delayed_messages(bus, tmp_path):
+    bus.publish(b'{}', exchange='', key=QUEUE)
+    publish_delayed(bus, QUEUE, 3600)
+    config = tmp_path / 'bridge.yaml'
+    for delay in {'delay': '1h'}, {}:
+        inbound = {'name': 'later', 'from': {'http': {'path': '/later'}}, 'to': {'queue': QUEUE, **delay}}
+        config.write_text(json.dumps({'transport': bus.url(), 'http': {'listen': '127.0.0.1:8090'}, 'routes': [inbound]}))
+        done = run_program('bridge', 'where', config, 'job')
+        assert (done.returncode, 'Delayed messages (to.delay) were not searched' in done.stdout) == (1, bool(delay)), done.stderr
+
+
 @pytest.mark.long
 @pytest.mark.parametrize('bus', ['file'], indirect=True)
 def test_a_bridges_own_queues_may_have_the_same_prefix(bus, tmp_path):
