@@ -173,7 +173,7 @@ int store_publish(store *s, const cel_message *m, bool mandatory)
         if (cel__expiration_read(m->expiration) == CEL__EXPIRATION_INVALID)
                 return store_refuse(s, CEL_ECONFLICT, "expiration \"%.32s\" is not a number of milliseconds",
                                     m->expiration);
-        int r = store_route(s, exchange, key);
+        int r = s->route ? s->route(s, m) : store_route(s, exchange, key);
         if (r >= 0 && s->targets_n == 0 && mandatory)
                 return store_refuse(s, CEL_EUNROUTABLE,
                                     "no queue is bound to exchange \"%s\" with key \"%s\"", exchange, key);
@@ -229,7 +229,7 @@ static int move(store *s, line *l, int64_t message, const cel_message *from, con
         m.routing_key = l->policy.dead_letter_key ? l->policy.dead_letter_key : from->routing_key;
         m.headers = headers;
         m.expiration = NULL; /* it would be dead at once again; the headers have it */
-        int r = store_route(s, m.exchange, m.routing_key);
+        int r = s->route ? s->route(s, &m) : store_route(s, m.exchange, m.routing_key);
         if (r == CEL_ENOTFOUND || (r >= 0 && s->targets_n == 0))
                 return give_up(s, l, message, false);
         if (r >= 0)

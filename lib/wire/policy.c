@@ -13,7 +13,8 @@ static const struct number {
         int64_t min, max;
 } numbers[] = {
         {"x-expires", offsetof(queue_policy, expires_ms), 1, UINT32_MAX},
-        {"x-message-ttl", offsetof(queue_policy, ttl_ms), 0, UINT32_MAX},
+        {"x-message-ttl", offsetof(queue_policy, ttl_ms), 0,
+         INT64_C(315360000000)}, /* ten years, as in RabbitMQ */
         {"x-max-length", offsetof(queue_policy, length_max), 0, INT64_MAX},
         {"x-max-priority", offsetof(queue_policy, priority_max), 0, 255},
         {"x-single-active-consumer", offsetof(queue_policy, single), 0, 1},

@@ -376,6 +376,18 @@ static const cel_headers *headers_of(amqp_table_t table)
         return &headers;
 }
 
+static bool declare_exchange(const channel *ch, const amqp_exchange_declare_t *m)
+{
+        vhost *v = &ch->connection->broker->vhost;
+        name exchange = name_of(m->exchange);
+
+        if (!vhost_declare_exchange(v, exchange.text, m->passive ? NULL : name_of(m->type).text, m->durable,
+                                    m->auto_delete))
+                return false;
+        vhost_set_alternate_exchange(v, exchange.text, headers_of(m->arguments));
+        return send_empty_answer(ch->connection, ch->number, AMQP_EXCHANGE_DECLARE_METHOD, m->nowait);
+}
+
 static bool declare_queue(const channel *ch, const amqp_queue_declare_t *m)
 {
         name queue = name_of(m->queue);
@@ -540,7 +552,6 @@ static bool is_permitted(const connection *c, amqp_method_number_t id, const voi
 /* Returns false for a refusal. */
 static bool answer_on_channel(channel *ch, amqp_method_number_t id, const void *method)
 {
-        const amqp_exchange_declare_t *exchange = method;
         const amqp_queue_bind_t *bind = method;
         const amqp_queue_unbind_t *unbind = method;
         const amqp_queue_delete_t *queue_delete = method;
@@ -557,10 +568,7 @@ static bool answer_on_channel(channel *ch, amqp_method_number_t id, const void *
                 ch->prefetch = ((const amqp_basic_qos_t *)method)->prefetch_count;
                 return send_empty_answer(c, ch->number, id, false);
         case AMQP_EXCHANGE_DECLARE_METHOD:
-                return vhost_declare_exchange(v, name_of(exchange->exchange).text,
-                                              exchange->passive ? NULL : name_of(exchange->type).text,
-                                              exchange->durable, exchange->auto_delete) &&
-                       send_empty_answer(c, ch->number, id, exchange->nowait);
+                return declare_exchange(ch, method);
         case AMQP_EXCHANGE_DELETE_METHOD:
                 vhost_delete_exchange(v, name_of(((const amqp_exchange_delete_t *)method)->exchange).text);
                 return send_empty_answer(c, ch->number, id, false);
@@ -570,8 +578,8 @@ static bool answer_on_channel(channel *ch, amqp_method_number_t id, const void *
                 delete_queue(c->broker, name_of(queue_delete->queue).text);
                 return send_empty_answer(c, ch->number, id, queue_delete->nowait);
         case AMQP_QUEUE_BIND_METHOD:
-                return vhost_bind(v, name_of(bind->queue).text, name_of(bind->exchange).text,
-                                  name_of(bind->routing_key).text, true) &&
+                return vhost_bind_with(v, name_of(bind->queue).text, name_of(bind->exchange).text,
+                                       name_of(bind->routing_key).text, headers_of(bind->arguments)) &&
                        send_empty_answer(c, ch->number, id, bind->nowait);
         case AMQP_QUEUE_UNBIND_METHOD:
                 return vhost_bind(v, name_of(unbind->queue).text, name_of(unbind->exchange).text,

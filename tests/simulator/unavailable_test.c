@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The library and unavailable or missing queues, with the simulated broker and in simulated time. The queues "lost*" become unavailable. */
-#include "broker.h"
 #include "log_count.h"
-#include "test.h"
-#include "world.h"
+#include "test_site.h"
 
 #include "bridge/route/needs.h"
 #include "driver/unavailable.h"
@@ -12,94 +10,10 @@
 #include <celadon/celadon.h>
 #include <stdio.h>
 
-#define SECONDS(n) ((n)*INT64_C(1000))
-
-static struct {
-        broker broker;
-        cel_scope *tasks;
-        cel_channel *accepted; /* of cel_stream * */
-        cel_transport *bus;
-        int64_t began_ms;
-        void (*run)(cel_ctx *ctx);
-} site;
-
 static const cel_queue healthy = {.name = "healthy", .durable = true};
 static const cel_queue lost = {.name = "lost", .durable = true};
 
 /* --- The site --------------------------------------------------------------------------------- */
-
-static int accept_client(cel_ctx *ctx, void *unused, uint16_t port, int fd)
-{
-        cel_stream *stream;
-
-        (void)ctx, (void)unused, (void)port;
-        CHECK_INT(cel_stream_from_fd(fd, "client", &stream), 0);
-        CHECK_INT(cel_channel_try_send(site.accepted, &stream), 0);
-        return 0;
-}
-
-static int serve_client(cel_ctx *ctx, void *stream)
-{
-        broker_serve(ctx, &site.broker, stream, NULL);
-        cel_stream_unref(stream);
-        return 0;
-}
-
-static void spawn(cel_ctx *ctx, cel_task_fn fn, void *arg)
-{
-        CHECK_INT(cel_spawn(ctx, site.tasks, "site", fn, arg, NULL), 0);
-}
-
-static int serve_clients(cel_ctx *ctx, void *unused)
-{
-        cel_stream *stream;
-
-        (void)unused;
-        while (cel_channel_receive(ctx, site.accepted, &stream) >= 0)
-                spawn(ctx, serve_client, stream);
-        return 0;
-}
-
-static int run_site(cel_ctx *ctx, void *unused)
-{
-        (void)unused;
-        broker_open(ctx, &site.broker);
-        CHECK_INT(cel_channel_new(sizeof(cel_stream *), 16, &site.accepted), 0);
-        CHECK_INT(cel_scope_open(ctx, CEL_SCOPE_COLLECT_ALL, &site.tasks), 0);
-        spawn(ctx, serve_clients, NULL);
-        spawn(ctx, broker_keep_time, &site.broker);
-        CHECK_INT(cel_transport_open(ctx, "rabbit://guest:guest@127.0.0.1/", &site.bus), 0);
-        {
-                CEL_WITHIN_MS(ctx, SECONDS(7200));
-                site.run(ctx);
-        }
-        site.broker.is_frozen = false;
-        cel_transport_close(ctx, site.bus);
-        cel_sleep_ms(ctx, SECONDS(1));
-        cel_scope_cancel(site.tasks);
-        cel_scope_close(ctx, site.tasks);
-        cel_channel_unref(site.accepted);
-        broker_close(&site.broker);
-        return 0;
-}
-
-/* A process has one world, which cannot continue after a failed check. */
-static void run_in_world(void (*run)(cel_ctx *ctx))
-{
-        CHECK(!world_party());
-        if (!site.run)
-                world_begin(1, accept_client, NULL);
-        site.run = run;
-        CHECK_INT(world_run("test", run_site, NULL), 0);
-}
-
-#define WORLD_TEST(name)                \
-        static void name(cel_ctx *ctx); \
-        TEST(name)                      \
-        {                               \
-                run_in_world(name);     \
-        }                               \
-        static void name(cel_ctx *ctx)
 
 static void silence(const char *pattern, broker_silence how)
 {

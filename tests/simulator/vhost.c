@@ -2,6 +2,7 @@
 #include "vhost.h"
 
 #include "base/assert.h"
+#include "base/list.h"
 #include "bus/line.h"
 #include "wire/amqp_frame.h"
 
@@ -16,6 +17,7 @@
  * RabbitMQ has 32 dead letters of a queue in flight at most. So 32 stuck messages block (-2) all other messages of their queue. */
 static const char more_schema[] =
         "ALTER TABLE exchanges ADD durable INTEGER DEFAULT 1;"
+        "ALTER TABLE exchanges ADD alternate TEXT;"
         "ALTER TABLE queues ADD durable INTEGER;"
         "ALTER TABLE queues ADD quorum INTEGER;"
         "ALTER TABLE queues ADD delivery_limit INTEGER;"
@@ -38,9 +40,12 @@ static const char more_schema[] =
         " UPDATE messages SET lease = NULL, aged = 0, due = max(due, new.due + 1) WHERE aged AND queue = new.queue AND lease = -2;"
         " END;";
 
+enum { HEADER_KEY_BYTES = 2 * NAME_BYTES };
+
 enum {
         FIND_EXCHANGE,
         ADD_EXCHANGE,
+        SET_ALTERNATE,
         DROP_EXCHANGE,
         DROP_BINDINGS,
         DROP_BINDING,
@@ -60,8 +65,9 @@ enum {
 };
 
 static const char *const texts[VHOST_STATEMENTS_MAX] = {
-        [FIND_EXCHANGE] = "SELECT kind, durable, auto_delete FROM exchanges WHERE name = ?",
+        [FIND_EXCHANGE] = "SELECT kind, durable, auto_delete, alternate FROM exchanges WHERE name = ?",
         [ADD_EXCHANGE] = "INSERT INTO exchanges(name, kind, durable, auto_delete) VALUES(?, ?, ?, ?)",
+        [SET_ALTERNATE] = "UPDATE exchanges SET alternate = ? WHERE name = ?",
         [DROP_EXCHANGE] = "DELETE FROM exchanges WHERE name = ?",
         [DROP_BINDINGS] = "DELETE FROM bindings WHERE exchange = ?",
         [DROP_BINDING] =
@@ -97,11 +103,80 @@ static int expect(const vhost *v, int r)
         return r;
 }
 
+/* --- Routing ---------------------------------------------------------------------------------- */
+
+/* A binding of a headers exchange has at most one header here, and is stored with the key NAME=VALUE. Without a header, the key is empty. */
+static void make_header_key(const cel_headers *headers, const char *name, char ret_key[HEADER_KEY_BYTES])
+{
+        cel_auto_free char *value = NULL;
+
+        cel_headers_get_str(headers, name, &value);
+        snprintf(ret_key, HEADER_KEY_BYTES, "%s=%s", name, value ? value : "");
+}
+
+/* RabbitMQ ignores the arguments that begin with "x-", unless x-match is all-with-x. */
+static void make_binding_key(const cel_headers *arguments, char ret_key[HEADER_KEY_BYTES])
+{
+        cel_auto_free char *match = NULL;
+        char name[NAME_BYTES];
+        const bool counts_x = cel_headers_get_str(arguments, "x-match", &match) >= 0 &&
+                              strcmp(match, "all-with-x") == 0;
+
+        *ret_key = '\0';
+        for (size_t at = 0; cel_headers_next(arguments, &at, name);) {
+                if (strcmp(name, "x-match") == 0 || (!counts_x && strncmp(name, "x-", 2) == 0))
+                        continue;
+                cel_assert(!*ret_key);
+                make_header_key(arguments, name, ret_key);
+        }
+}
+
+/* Returns whether this is a headers exchange. `ret_alternate` is empty without an alternate exchange. */
+static bool find_headers_exchange(vhost *v, const char *name, char ret_alternate[NAME_BYTES])
+{
+        sql_statement *found = &v->statements[FIND_EXCHANGE];
+
+        if (!QUERY(v, FIND_EXCHANGE, "t", name))
+                return false;
+        const bool is_headers = strcmp(sql_text(found, 0), "headers") == 0;
+
+        snprintf(ret_alternate, NAME_BYTES, "%s", sql_has(found, 3) ? sql_text(found, 3) : "");
+        sql_end(found);
+        return is_headers;
+}
+
+/* At a headers exchange, only the first matching key counts. */
+static int route_by_headers(store *s, const char *exchange, const cel_headers *headers)
+{
+        char name[NAME_BYTES], key[HEADER_KEY_BYTES];
+        int r = store_route(s, exchange, "");
+
+        for (size_t at = 0; r >= 0 && s->targets_n == 0 && cel_headers_next(headers, &at, name);) {
+                make_header_key(headers, name, key);
+                r = store_route(s, exchange, key);
+        }
+        return r;
+}
+
+static int route_message(store *s, const cel_message *m)
+{
+        const char *exchange = m->exchange ? m->exchange : "";
+        char alternate[NAME_BYTES];
+
+        if (!*exchange || !find_headers_exchange(cel__container(s, vhost, store), exchange, alternate))
+                return store_route(s, exchange, m->routing_key ? m->routing_key : "");
+        int r = route_by_headers(s, exchange, m->headers);
+        return r >= 0 && s->targets_n == 0 && *alternate ? route_by_headers(s, alternate, m->headers) : r;
+}
+
+/* --- Opening and closing ---------------------------------------------------------------------- */
+
 void vhost_open(vhost *v)
 {
         *v = (vhost){0};
         expect(v, store_open(&v->store, NULL, &(sql_options){0}));
         expect(v, sql_script(&v->store.db, more_schema));
+        v->store.route = route_message;
         for (size_t i = 0; i < VHOST_STATEMENTS_MAX; i++)
                 v->statements[i].text = texts[i];
 }
@@ -175,6 +250,14 @@ bool vhost_declare_exchange(vhost *v, const char *name, const char *type, bool d
                                                truth(sql_int(found, 2))));
         sql_end(found);
         return is_same;
+}
+
+void vhost_set_alternate_exchange(vhost *v, const char *name, const cel_headers *arguments)
+{
+        cel_auto_free char *alternate = NULL;
+
+        if (cel_headers_get_str(arguments, "alternate-exchange", &alternate) >= 0)
+                RUN(v, SET_ALTERNATE, "tt", alternate, name);
 }
 
 void vhost_delete_exchange(vhost *v, const char *name)
@@ -300,6 +383,17 @@ bool vhost_bind(vhost *v, const char *queue, const char *exchange, const char *k
         return true;
 }
 
+bool vhost_bind_with(vhost *v, const char *queue, const char *exchange, const char *key,
+                     const cel_headers *arguments)
+{
+        char alternate[NAME_BYTES], header_key[HEADER_KEY_BYTES];
+
+        if (!find_headers_exchange(v, exchange, alternate))
+                return vhost_bind(v, queue, exchange, key, true);
+        make_binding_key(arguments, header_key);
+        return vhost_bind(v, queue, exchange, header_key, true);
+}
+
 bool vhost_is_quorum(vhost *v, const char *queue)
 {
         if (!QUERY(v, FIND_QUEUE, "t", queue))
@@ -345,8 +439,7 @@ bool vhost_routes_to(vhost *v, const cel_message *message, const char *queue)
 {
         line *l;
 
-        if (store_route(&v->store, message->exchange, message->routing_key) < 0 ||
-            line_by_name(&v->store, queue, &l) <= 0)
+        if (route_message(&v->store, message) < 0 || line_by_name(&v->store, queue, &l) <= 0)
                 return false;
         for (size_t i = 0; i < v->store.targets_n; i++)
                 if (v->store.targets[i] == l->queue)
@@ -358,7 +451,7 @@ bool vhost_find_target(vhost *v, const cel_message *message, char ret_queue[NAME
 {
         line *l;
 
-        if (store_route(&v->store, message->exchange, message->routing_key) < 0 || v->store.targets_n == 0 ||
+        if (route_message(&v->store, message) < 0 || v->store.targets_n == 0 ||
             line_by_id(&v->store, v->store.targets[0], &l) <= 0)
                 return false;
         snprintf(ret_queue, NAME_BYTES, "%s", l->name);

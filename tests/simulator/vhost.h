@@ -35,6 +35,8 @@ bool vhost_refuse(vhost *v, uint16_t code, const char *format, ...) CEL_PRINTF(3
 
 /* `type` NULL: only look for it. */
 bool vhost_declare_exchange(vhost *v, const char *name, const char *type, bool durable, bool auto_delete);
+void vhost_set_alternate_exchange(vhost *v, const char *name,
+                                  const cel_headers *arguments); /* if `arguments` has one */
 void vhost_delete_exchange(vhost *v, const char *name);
 
 /* Of `queue`, these count: name, passive, durable, auto_delete and arguments. */
@@ -42,6 +44,10 @@ bool vhost_declare_queue(vhost *v, const cel_queue *queue, cel_queue_state *ret_
 
 /* Bind, or unbind. */
 bool vhost_bind(vhost *v, const char *queue, const char *exchange, const char *key, bool is_bound);
+
+/* Bind with `key`, or at a headers exchange with `arguments`. */
+bool vhost_bind_with(vhost *v, const char *queue, const char *exchange, const char *key,
+                     const cel_headers *arguments);
 
 bool vhost_is_quorum(vhost *v, const char *queue);
 

@@ -1,0 +1,351 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Delayed messages on memory://, and a worker's delayed retries. */
+#include "base/delay_format.h"
+#include "base/wall_clock.h"
+#include "notify/test_worker.h"
+#include "notify/worker.h"
+
+#include <string.h>
+
+#define EXIT "celadon.delay.queue." POOL
+
+enum { MINUTE = 60 * SECOND, HOUR = 60 * MINUTE };
+
+static int64_t delay_ms;        /* of the next publish, or of the handler's retry */
+static unsigned plain_failures; /* of the handler, before it asks for that delay */
+
+static int publish_delayed(cel_ctx *ctx, void *arg)
+{
+        const site *s = arg;
+
+        return cel_publish_delayed(ctx, s->transport, &s->message, delay_ms);
+}
+
+static void check_publish(site *s, int64_t ms, int expected)
+{
+        delay_ms = ms;
+        CHECK_RESULT(fixture_spawn(&s->f, "publisher", publish_delayed, s), expected);
+}
+
+static int retry_later(cel_ctx *ctx, const cel_notification *event, void *arg)
+{
+        const site *s = arg;
+        int r = handle_as_scripted(ctx, event, arg);
+
+        if (r == CEL_HANDLED || r == CEL_REJECT)
+                return r;
+        return s->attempts <= plain_failures ? r : cel_worker_retry_after(event, delay_ms);
+}
+
+/* A site whose worker is running, and whose handler asks for a retry after `ms`. */
+static site *start_retrying(site *s, int64_t ms, unsigned failures)
+{
+        delay_ms = ms;
+        plain_failures = failures;
+        s->options.on_notification = retry_later;
+        s->result = CEL_EIO;
+        start(s);
+        return s;
+}
+
+/* The broker adds a millisecond to each delay. */
+static void check_next_attempt(site *s, int64_t after_ms, unsigned attempt)
+{
+        const unsigned before = s->attempts;
+
+        fixture_advance_ms(&s->f, after_ms - 1);
+        CHECK_INT(s->attempts, before);
+        fixture_advance_ms(&s->f, 2);
+        CHECK_INT(s->attempts, before + 1);
+        CHECK_INT(s->last_attempt, attempt);
+}
+
+/* --- Publishing ------------------------------------------------------------------------------- */
+
+TEST(a_short_delay_overtakes_the_longest_delay_and_neither_is_early)
+{
+        site *s = with_plain_queue(site_new());
+
+        s->queue = (cel_queue){.name = POOL, .durable = true};
+        act(s, declare_queue);
+        check_publish(s, CEL_DELAY_MS_MAX, 0);
+        check_publish(s, 1500, 0);
+        fixture_advance_ms(&s->f, 1499);
+        CHECK_INT(count_ready(s, POOL), 0);
+        fixture_advance_ms(&s->f, 2);
+        CHECK_INT(count_ready(s, POOL), 1);
+        fixture_advance_ms(&s->f, CEL_DELAY_MS_MAX - 1502);
+        CHECK_INT(count_ready(s, POOL), 1);
+        fixture_advance_ms(&s->f, 2);
+        CHECK_INT(count_ready(s, POOL), 2);
+        site_free(s);
+}
+
+TEST(an_invalid_delayed_message_declares_nothing)
+{
+        site *s = with_plain_queue(site_new());
+        const cel_message valid = s->message;
+        char long_name[DELAY_DESTINATION_BYTES_MAX + 2] = "";
+
+        check_publish(s, SECOND, CEL_EUNROUTABLE);
+        s->queue = (cel_queue){.name = POOL, .durable = true};
+        act(s, declare_queue);
+        check_publish(s, CEL_DELAY_MS_MAX + 1, CEL_EINVAL);
+        s->message.exchange = "openstack";
+        check_publish(s, SECOND, CEL_EINVAL);
+        s->message = valid;
+        s->message.expiration = "5000";
+        check_publish(s, SECOND, CEL_EINVAL);
+        s->message = valid;
+        s->message.has_priority = true;
+        s->message.priority = 1;
+        check_publish(s, SECOND, CEL_EINVAL);
+        s->message = valid;
+        s->message.routing_key = NULL;
+        check_publish(s, SECOND, CEL_EINVAL);
+        s->message.routing_key = memset(long_name, 'x', sizeof(long_name) - 1);
+        check_publish(s, SECOND, CEL_EINVAL);
+        long_name[DELAY_DESTINATION_BYTES_MAX] = '\0';
+        check_publish(s, SECOND, CEL_EUNROUTABLE);
+
+        s->message = valid;
+        check_publish(s, -1, 0);
+        CHECK_INT(count_ready(s, POOL), 1);
+        CHECK(!has_queue(s, EXIT));
+        site_free(s);
+}
+
+TEST(a_delayed_message_loses_only_the_headers_of_an_earlier_path)
+{
+        static const char *const removed[] = {"x-first-death-queue", "x-last-death-queue",
+                                              "x-celadon-delay-10m", "x-death"};
+        site *s = with_plain_queue(site_new());
+        cel_auto(cel_headers) *headers = NULL;
+        int64_t due_ms;
+
+        CHECK_INT(cel_headers_new(&headers), 0);
+        CHECK_INT(cel_headers_set_str(headers, "x-deathly", "kept"), 0);
+        for (size_t i = 0; i < sizeof(removed) / sizeof(removed[0]); i++)
+                CHECK_INT(cel_headers_set_str(headers, removed[i], "old"), 0);
+        s->message.headers = headers;
+        s->queue = (cel_queue){.name = POOL, .durable = true};
+        act(s, declare_queue);
+        check_publish(s, HOUR, 0);
+
+        const cel_message *waiting = take_first(s, EXIT);
+        check_header(waiting, "x-deathly", "kept");
+        for (size_t i = 0; i < sizeof(removed) / sizeof(removed[0]); i++)
+                check_header(waiting, removed[i], NULL);
+        CHECK_INT(cel_headers_get_int(waiting->headers, "x-celadon-delay-due", &due_ms), 0);
+        CHECK_INT(due_ms, cel__wall_clock_ns() / CEL_NS_PER_MS + HOUR);
+        act(s, remove_message);
+        site_free(s);
+}
+
+/* The warning has one state for the whole process, so this is its only test in the program. */
+TEST(a_process_warns_once_of_an_event_that_is_over_a_minute_early)
+{
+        site *s = with_plain_queue(site_new());
+        cel_auto(cel_headers) *headers = NULL;
+
+        start(s);
+        CHECK_INT(cel_headers_new(&headers), 0);
+        s->message.headers = headers;
+        CHECK_INT(cel_headers_set_str(headers, "x-celadon-delay-due", "tomorrow"), 0);
+        publish(s, 1);
+        CHECK_INT(cel_headers_set_int(headers, "x-celadon-delay-due", INT64_MIN), 0);
+        publish(s, 1);
+        CHECK_INT(cel_headers_set_int(headers, "x-celadon-delay-due",
+                                      cel__wall_clock_ns() / CEL_NS_PER_MS + MINUTE),
+                  0);
+        publish(s, 1);
+        CHECK_INT(count_in_log(s, "NOTIFICATION-EARLY"), 0);
+
+        s->wall_offset_ms = -SECOND;
+        publish(s, 2);
+        CHECK_INT(count_in_log(s, "NOTIFICATION-EARLY"), 1);
+        CHECK_INT(count_in_log(s, "has arrived 61 s before"), 1);
+        CHECK_INT(s->attempts, 5);
+        stop(s);
+        check_queues(s, 0, 0);
+        site_free(s);
+}
+
+/* --- Delayed retries -------------------------------------------------------------------------- */
+
+TEST(a_delayed_retry_keeps_its_attempt_and_counts_toward_max_attempts)
+{
+        for (unsigned kind = 0; kind < 4; kind++) {
+                site *s = kind & 1 ? with_plain_queue(site_new()) : site_new();
+                int64_t attempts;
+
+                s->options.retry_queue = kind & 2 ? CEL_YES : CEL_NO;
+                s->options.max_attempts = 3;
+                publish(start_retrying(s, MINUTE, 0), 1);
+                CHECK_INT(count_ready(s, EXIT), 1);
+                CHECK_INT(count_in_log(s, "retried after 60 s: the handler has asked for a later retry"), 1);
+                check_next_attempt(s, MINUTE, 2);
+                CHECK_STR(s->last_routing_key, s->message.routing_key);
+                check_next_attempt(s, MINUTE, 3);
+                stop(s);
+                check_queues(s, 0, 1);
+                CHECK_INT(count_ready(s, EXIT), 0);
+
+                const cel_message *letter = take_first(s, DEAD);
+                CHECK_INT(cel_headers_get_int(letter->headers, HEADER_ATTEMPTS, &attempts), 0);
+                CHECK_INT(attempts, 3);
+                check_header(letter, HEADER_RETRY_AFTER, NULL);
+                act(s, remove_message);
+                site_free(s);
+        }
+}
+
+TEST(a_delayed_retry_continues_the_count_of_earlier_failures)
+{
+        for (cel_choice retry_queue = CEL_YES; retry_queue <= CEL_NO; retry_queue++) {
+                site *s = with_plain_queue(site_new());
+
+                s->options.retry_queue = retry_queue;
+                publish(start_retrying(s, MINUTE, 2), 1);
+                advance_seconds(s, 1 + 2);
+                CHECK_INT(s->last_attempt, 3);
+                check_next_attempt(s, MINUTE, 4);
+                stop(s);
+                site_free(s);
+        }
+}
+
+TEST(a_delayed_retry_lasts_at_least_a_second_and_frees_its_handler)
+{
+        site *s = with_plain_queue(site_new());
+
+        s->options.concurrency = 1;
+        publish(start_retrying(s, -5, 0), 3);
+        CHECK_INT(s->attempts, 3);
+        fixture_advance_ms(&s->f, SECOND - 1);
+        CHECK_INT(s->attempts, 3);
+        s->result = CEL_HANDLED;
+        fixture_advance_ms(&s->f, 2);
+        CHECK_INT(s->attempts, 6);
+        stop(s);
+        check_queues(s, 0, 0);
+        site_free(s);
+}
+
+TEST(an_event_that_cannot_be_delayed_gets_the_usual_backoff)
+{
+        for (cel_choice retry_queue = CEL_YES; retry_queue <= CEL_NO; retry_queue++) {
+                site *s = with_plain_queue(site_new());
+
+                s->options.retry_queue = retry_queue;
+                publish(start_retrying(s, INT64_MAX, 0), 1);
+                CHECK_INT(count_in_log(s, "WORKER-DELAY-FAILED"), 1);
+                advance_seconds(s, 1);
+                CHECK_INT(s->last_attempt, 2);
+                s->result = CEL_HANDLED;
+                advance_seconds(s, 1);
+                CHECK_INT(s->attempts, 2);
+                advance_seconds(s, 1);
+                CHECK_INT(s->last_attempt, 3);
+                stop(s);
+                check_queues(s, 0, 0);
+                site_free(s);
+        }
+}
+
+TEST(a_retry_during_a_stop_is_delayed_and_a_prioritized_event_keeps_its_priority_in_a_header)
+{
+        site *s = with_plain_queue(site_new());
+
+        s->sleep_ms = SECOND;
+        s->message.has_priority = true;
+        s->message.priority = 5;
+        publish(start_retrying(s, MINUTE, 0), 1);
+        ask_to_stop(s);
+        advance_seconds(s, 1);
+        CHECK_RESULT(s->worker, 0);
+        check_queues(s, 0, 0);
+        fixture_advance_ms(&s->f, MINUTE + 1);
+
+        const cel_message *returned = take_first(s, POOL);
+        cel_message restored = *returned;
+        CHECK(!returned->has_priority);
+        CHECK(cel__restore_priority(&restored, HEADER_RETRY_PRIORITY));
+        CHECK_INT(restored.priority, 5);
+        act(s, remove_message);
+        site_free(s);
+}
+
+TEST(only_a_delayed_retry_of_this_worker_keeps_its_attempt)
+{
+        static const struct {
+                const char *worker;
+                bool has_attempt, has_delay;
+                unsigned attempt;
+        } cases[] = {{POOL, true, true, 7},
+                     {"other", true, true, 1},
+                     {POOL, false, true, 1},
+                     {POOL, true, false, 1}};
+        site *s = with_plain_queue(site_new());
+
+        start(s);
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                cel_auto(cel_headers) *headers = NULL;
+
+                CHECK_INT(cel_headers_new(&headers), 0);
+                CHECK_INT(cel_headers_set_str(headers, "x-celadon-origin-worker", cases[i].worker), 0);
+                if (cases[i].has_attempt)
+                        CHECK_INT(cel_headers_set_int(headers, "x-celadon-retry-attempt", 7), 0);
+                if (cases[i].has_delay)
+                        CHECK_INT(cel_headers_set_int(headers, "x-celadon-retry-after", SECOND), 0);
+                s->message.headers = headers;
+                publish(s, 1);
+                CHECK_INT(s->last_attempt, cases[i].attempt);
+        }
+        stop(s);
+        site_free(s);
+}
+
+TEST(a_stale_event_is_not_delayed_because_the_broker_redelivers_it)
+{
+        site *s = with_plain_queue(site_new_scripted());
+
+        s->options.retry_queue = CEL_NO;
+        s->sleep_ms = SECOND;
+        redeliver(start_retrying(s, MINUTE, 0), 0, 1);
+        s->scripted->incarnation++;
+        advance_seconds(s, 5);
+        CHECK_INT(s->attempts, 1);
+        CHECK_INT(s->scripted->published_n, 0);
+        CHECK_INT(count_in_log(s, "WORKER-DELAY-FAILED"), 0);
+        stop(s);
+        site_free(s);
+}
+
+static int listen_until_stop(cel_ctx *ctx, void *arg)
+{
+        site *s = arg;
+        cel_notification_listener *listener;
+
+        CHECK_INT(cel_notification_listener_open(
+                          ctx, s->transport,
+                          &(cel_notification_listener_options){.on_notification = retry_later, .arg = s},
+                          &listener),
+                  0);
+        cel_await(ctx, cel_stop_future(ctx), NULL);
+        return cel_notification_listener_close(ctx, listener);
+}
+
+TEST(a_listener_without_allow_requeue_requeues_a_delayed_retry)
+{
+        site *s = site_new_scripted();
+
+        plain_failures = 0;
+        s->result = CEL_EIO;
+        s->worker = fixture_spawn(&s->f, "listener", listen_until_stop, s);
+        bus_deliver(s->scripted, 0, EVENT, NULL);
+        CHECK_STR(s->scripted->settled, "q");
+        stop(s);
+        site_free(s);
+}
