@@ -11,6 +11,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* RabbitMQ's dead_letter_worker_consumer_prefetch: so many messages that no queue accepts stop a queue's dead-lettering. */
+enum { BRIDGE_DEAD_LETTER_PREFETCH = 32 };
+
 /* Is it one of those that oslo.messaging's notifiers declare by default, and that grow for ever where nobody listens? */
 bool bridge_is_notification_queue(const char *name);
 

@@ -11,7 +11,6 @@ from parts import Client, entry_config, on_both_buses, poll, run_program
 from parts.definitions import add_powerless_user, import_definitions, printed_definitions
 from parts.rabbitmq import PASSWORD
 
-pytestmark = pytest.mark.brokers
 PREFIX = 'celadon.delay.'
 
 
@@ -92,6 +91,7 @@ def test_a_reload_changes_the_delay_of_later_requests_only(bus, start_bridge):
 
 @pytest.mark.long
 @pytest.mark.parametrize('declares', [False, True])
+@pytest.mark.brokers
 def test_a_missing_queue_is_declared_or_gets_503(bus, ask, declares):
     bridge, client = ask(bus.url(), later('10m', declare=declares))
     bus.delete_queue('jobs')
@@ -118,6 +118,7 @@ def test_a_full_queue_gets_its_delayed_message_later(quick_dead_lettering, bus, 
 
 @pytest.mark.long
 @pytest.mark.parametrize('missing', ['configure', 'write', 'read'])
+@pytest.mark.brokers
 def test_a_denied_permission_gets_503_and_is_named_in_the_log(bus, ask, missing):
     user = bus.add_user([r'^(jobs|amq\.default)$' if kind == missing else '.*' for kind in ('configure', 'write', 'read')])
     bridge, client = ask(bus.url(user=user, password=PASSWORD), later())
@@ -130,6 +131,7 @@ def test_a_denied_permission_gets_503_and_is_named_in_the_log(bus, ask, missing)
 
 @pytest.mark.long
 @pytest.mark.parametrize('declares', [True, False])
+@pytest.mark.brokers
 def test_the_permissions_of_the_definitions_are_enough(bus, ask, declares):
     user, url = add_powerless_user(bus)
     route = later(declare=declares)
