@@ -50,6 +50,7 @@ PITFALLS = {  # the manual's row: the route's settings, the provocation, and wor
     'Streams': ({}, lambda site: site.declare({'x-queue-type': 'stream'}), 'is a stream'),
     '`message-ttl`, `expires`': ({}, lambda site: with_policy(site, {'message-ttl': 60000}), 'during an API outage are deleted'),
     'Overdue delayed events': ({}, lambda site: fill(site, 'celadon.park.overdue'), '3 delayed events are overdue'),
+    'Stuck delayed messages': ({}, lambda site: fill(site, 'celadon.delay.unroutable'), '3 delayed messages have stopped'),
     '`max-length`': ({}, lambda site: site.declare({'x-max-length': 5}), 'drops the oldest messages'),
 }
 CLUSTER_PITFALLS = {'One member', 'Slow failover', 'RabbitMQ 3.8.10 to 3.12.4'}
