@@ -148,7 +148,7 @@ def test_requests_keep_their_headers(released, current):
     assert not sorted(released.headers - current.headers)
 
 
-@pytest.mark.parametrize('name', ['0.11/publish', '0.11/worker_options', '0.13/service', '0.14/declare_exchange'])
+@pytest.mark.parametrize('name', ['0.11/publish', '0.11/worker_options', '0.13/service', '0.14/declare_exchange', '0.15/around'])
 def test_released_python_programs_print_the_same(bus, name):
     """The release in a folder's name wrote that folder's .out files."""
     path = ROOT / 'tests/released' / f'{name}.py'

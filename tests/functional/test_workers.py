@@ -32,7 +32,7 @@ TUTORIAL = (ROOT / 'docs/c-library/tutorial.md').read_text()
 BUILD = Path(program()).parent
 POOL, DEAD = 'inventory-events', 'inventory-events.dead'
 LANGUAGES = ['C', 'Python']
-RELEASED = ['C of 0.8', 'Python of 0.8', 'C of 0.9', 'Python of 0.9', 'C of 0.10', 'Python of 0.10', 'Python of 0.14']
+RELEASED = ['C of 0.8', 'Python of 0.8', 'C of 0.9', 'Python of 0.9', 'C of 0.10', 'Python of 0.10', 'Python of 0.14', 'Python of 0.15']
 CONCURRENCY, OUTAGE_S = 4, 60
 WORKER_COMMAND = [*PYTHON, '-B', '-m', 'celadon', 'worker']
 
@@ -48,6 +48,7 @@ def python_example_in(folder):
 def command_of(language):
     return {'C': [built_example('worker')], 'Python': python_example_in(ROOT / 'examples'),
             'Python of 0.14': [*PYTHON, ROOT / 'tests/released/0.14/worker.py'],
+            'Python of 0.15': python_example_in(ROOT / 'tests/released/0.15'),
             'C of 0.10': [BUILD / 'tests/released_worker_0_10'], 'Python of 0.10': [*PYTHON, ROOT / 'tests/released/0.10/worker.py'],
             'C of 0.9': [BUILD / 'tests/released_worker_0_9'], 'Python of 0.9': [*PYTHON, ROOT / 'tests/released/0.9/worker.py'],
             'C of 0.8': [BUILD / 'tests/released_worker'], 'Python of 0.8': [*PYTHON, ROOT / 'tests/released/worker.py']}[language]
