@@ -5,14 +5,13 @@ It also has the parts of tests/support found, so they are imported after it."""
 from __future__ import annotations
 
 import argparse
-import contextlib
 import os
 import re
 import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Optional
 
@@ -173,14 +172,6 @@ class Program:
     def check_running(self) -> None:
         if process.wait_end(self._process, 0):
             raise RuntimeError(f'{self.name} has ended unexpectedly\n{self._log.read_text()[-4000:]}')
-
-    @contextlib.contextmanager
-    def suspended(self) -> Iterator[None]:
-        process.suspend(self._process)
-        try:
-            yield
-        finally:
-            process.resume(self._process)
 
     def wake_ups(self):
         """How often its threads have gone to sleep."""
