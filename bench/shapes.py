@@ -56,6 +56,7 @@ def make_order(line_count: int = 854) -> dict[str, Any]:
 
 PATTERNS = {NOVA: json.dumps(make_notification()), WEBHOOK: json.dumps(make_webhook()), ORDER: json.dumps(make_order()), SMALL_ORDER: json.dumps(make_order(7))}
 PAYLOADS = {'1kB': make_order(7), '5kB': json.loads(make_notification()['oslo.message']), '24kB': make_webhook(), '100kB': make_order()}  # of plain events
+SIZE_PERCENTS = {'1kB': 60, '5kB': 30, '24kB': 8, '100kB': 2}  # a mix of those payloads
 
 
 def write_pattern(kind: str) -> Path:

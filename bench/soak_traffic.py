@@ -15,14 +15,13 @@ from typing import Any, NamedTuple
 from programs import HEAR_S
 from parts import Client, TookTooLong, poll, process
 from parts.rabbitmq import Vhost
-from shapes import PAYLOADS
+from shapes import PAYLOADS, SIZE_PERCENTS
 from soak_worker import ASYNC_QUEUE, DEF_QUEUE, FLAKY, GOOD, INVALID, OK, book
 from traffic import print_header, print_row
 
 BRIDGE_QUEUE = 'bridge'
 DEAD_LETTER_QUEUES = {BRIDGE_QUEUE: f'celadon.dead.{BRIDGE_QUEUE}', ASYNC_QUEUE: f'{ASYNC_QUEUE}.dead', DEF_QUEUE: f'{DEF_QUEUE}.dead'}
 QUEUES = list(DEAD_LETTER_QUEUES)
-SIZE_PERCENTS = {'1kB': 60, '5kB': 30, '24kB': 8, '100kB': 2}
 KINDS = [*[GOOD] * 99, FLAKY, *[GOOD] * 99, INVALID]  # the length is no multiple of len(QUEUES), so each queue gets each kind
 SETTLE_S = 120
 

@@ -21,11 +21,14 @@ from comparison.ledger import EVENTS_MAX, Ledger
 
 BRIDGES = BRIDGE, GO, CAMEL = 'bridge', 'Go', 'Camel'
 WORKERS = ASYNC, AIO_PIKA, FASTSTREAM, DEF, DRAMATIQ, CELERY = 'worker-async', 'aio-pika', 'FastStream', 'worker-def', 'Dramatiq', 'Celery'
+# Three of those workers also run with other settings.
+VARIANTS = BACKOFF, DRAMATIQ_DEFAULT, CELERY_CLASSIC, CELERY_DEFAULT = 'worker-backoff', 'Dramatiq-default', 'Celery-classic', 'Celery-default'
 COMPARED_WITH = {GO: BRIDGE, CAMEL: BRIDGE, AIO_PIKA: ASYNC, FASTSTREAM: ASYNC, DRAMATIQ: DEF, CELERY: DEF}  # by rival
 NEED_DELAY_QUEUE = GO, CAMEL, AIO_PIKA, FASTSTREAM
 OUTBOUND, INBOUND = 'outbound', 'inbound'
 BASES = {'base-async': ASYNC, 'base-def': DEF}  # the workers of another build
 HANDLERS = {ASYNC: 'handle_in_loop', DEF: 'handle_in_thread'}  # in worker_programs.py
+RUN_MODULE = sys.executable, '-S', '-m'  # -S hides the system's packages
 GOGC = os.environ.get('GOGC', '400')
 DATA = json.dumps(PAYLOADS['1kB'])
 
@@ -37,6 +40,9 @@ class Settings(NamedTuple):
     adds_retries: bool = True  # false: aio-pika and FastStream, which have no retries of their own, dead-letter a failed event
     round_trip_ms: int = 0  # that a proxy adds between the worker and the broker
     uses_command: bool = True  # false: Celadon's worker runs in a program, as it must before release 0.15
+    backoff: Optional[str] = None  # for `celadon worker --backoff`
+    is_quorum: bool = True  # false: Celery has its default, a classic queue and a direct exchange
+    variables: tuple[str, ...] = ()  # for the worker's environment, each as NAME=VALUE
 
 
 class Contender(contextlib.ExitStack):
@@ -50,7 +56,7 @@ class Contender(contextlib.ExitStack):
         self.port, self.published = process.free_port(), 0
         self.ledger = Ledger(os.path.join(process.make_folder(in_memory=True), 'ledger'))
         self.vhost = self.enter_context(new_vhost(broker, QUORUM, [] if name in (DRAMATIQ, CELERY) else [QUEUE]))
-        self.vhost.set_default_queue_type('quorum')
+        self.vhost.set_default_queue_type('quorum' if settings.is_quorum else 'classic')
         self.channel = self.enter_context(self.vhost.channel())
         if name in NEED_DELAY_QUEUE and not settings.adds_retries:
             self.channel.queue_declare('dead', durable=True, auto_delete=False, arguments=QUORUM)
@@ -85,25 +91,37 @@ class Contender(contextlib.ExitStack):
         self.enter_context(Program('delay', command)).await_log('READY')
         return port
 
-    def _start_worker(self) -> Program:
-        url, packages = (amqp_url(self.vhost), PYTHON_PACKAGES) if self.name in COMPARED_WITH else (self.vhost.url(), self.build / 'python')
-        if self.settings.round_trip_ms:
-            url = url.replace(f':{self.vhost.broker.port}/', f':{self._start_delay()}/')
+    def _make_url(self) -> str:
+        return amqp_url(self.vhost) if self.name in COMPARED_WITH else str(self.vhost.url())
+
+    def _start_python(self, title: str, url: str, command: list[Any]) -> Program:
+        packages = PYTHON_PACKAGES if self.name in COMPARED_WITH else self.build / 'python'
         settings = {**self.settings._asdict(), 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE, 'ledger': self.ledger.path}
         variables = [f'PATH={Path(sys.executable).parent}', f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}']
         if self.settings.prefetch:
             variables.append(f'dramatiq_queue_prefetch={self.settings.prefetch}')
-        return Program(self.name, ['env', *variables, *self._make_worker_command(url)])
+        return Program(title, ['env', *variables, *self.settings.variables, *command])
+
+    def _start_worker(self) -> Program:
+        url = self._make_url()
+        if self.settings.round_trip_ms:
+            url = url.replace(f':{self.vhost.broker.port}/', f':{self._start_delay()}/')
+        return self._start_python(self.name, url, self._make_worker_command(url))
+
+    def start_publisher(self, plan: Path) -> Program:
+        command = [*RUN_MODULE, 'comparison.delayed_publisher', plan]
+        return self.enter_context(self._start_python(f'the publisher for {self.name}', self._make_url(), command))
 
     def _make_worker_command(self, url: str) -> list[Any]:
         module, handlers, prefetch = 'comparison.worker_programs', self.settings.handlers, self.settings.prefetch
         if self.name in HANDLERS and self.settings.uses_command:
             flags = [f'--url={url}', f'--queue={QUEUE}', f'--concurrency={handlers}', '--log-level=warning', *([f'--prefetch={prefetch}'] if prefetch else [])]
+            if self.settings.backoff:
+                flags.append(f'--backoff={self.settings.backoff}')
             return [self.build / 'celadon', 'worker', f'{module}:{HANDLERS[self.name]}', *flags]
-        python = [sys.executable, '-S', '-m']  # -S hides the system's packages
         if self.name == DRAMATIQ:
-            return [*python, 'dramatiq', f'{module}:set_up_dramatiq', '--processes=1', f'--threads={handlers}']
-        return [*python, module]
+            return [*RUN_MODULE, 'dramatiq', f'{module}:set_up_dramatiq', '--processes=1', f'--threads={handlers}']
+        return [*RUN_MODULE, module]
 
     def start(self) -> None:
         self.program = self.enter_context(self._start_bridge() if self.name in BRIDGES else self._start_worker())

@@ -14,12 +14,14 @@ from typing import Any, NamedTuple
 from programs import HEAR_S
 from traffic import QUEUE
 
-from comparison.contenders import BRIDGES, DATA, INBOUND, OUTBOUND, WORKERS, Contender
+from comparison.contenders import BACKOFF, BRIDGES, DATA, DEF, INBOUND, OUTBOUND, WORKERS, Contender, Settings
 from comparison.ledger import ALWAYS, AttemptFailed
 from comparison.results import Figures, Run
 
 RETRY_S = 5  # the TTL of the rivals' delay queue
 RECOVERY_S_MAX, AUDIT_S_MAX = 180, 40
+BACKOFF_DELAYS = '5s,10s,30s'
+WORKERS_WITH_BACKOFF = (*WORKERS[:WORKERS.index(DEF) + 1], BACKOFF, *WORKERS[WORKERS.index(DEF) + 1:])
 
 
 class ApiHandler(BaseHTTPRequestHandler):
@@ -108,6 +110,15 @@ def bad_events(contender: Contender, scale: float) -> Figures:
     return finish(contender, contender.publish([0] * 100))
 
 
+def hopeless(contender: Contender, scale: float) -> Figures:
+    """The good event comes after a minute, when the hopeless events have reached their longest backoff."""
+    start(contender)
+    bad = contender.publish([ALWAYS] * round(200 * scale))
+    time.sleep(60 * scale)
+    failed = sum(contender.ledger.failures[bad.start:bad.stop])
+    return {**finish(contender, contender.publish([1])), 'failed': failed}
+
+
 def retry_after(contender: Contender, scale: float) -> Figures:
     start(contender, f'503 Service Unavailable\r\nRetry-After: {round(60 * scale)}')
     contender.publish([ALWAYS])
@@ -134,7 +145,7 @@ class Row(NamedTuple):
     title: str
     cause: Callable[[Contender, float], Figures]  # the number scales the fault down for a smoke test
     figures: dict[str, str]  # the titles of the figures in the table
-    contenders: Sequence[str] = BRIDGES + WORKERS
+    contenders: Sequence[str] = BRIDGES + WORKERS_WITH_BACKOFF
     direction: str = OUTBOUND
     is_parallel: bool = False  # the contenders mostly wait, so they can share the machine
 
@@ -143,12 +154,15 @@ DELAY = {'seconds': 'until the good events are handled (s)', 'failed': 'failed a
 ROWS = {'kill': Row('`kill -9`', kill, {'duplicates': 'duplicates'}, is_parallel=True),
         'outage': Row('an outage of 30 s', outage, {'seconds': 'recovery (s)', 'failed': 'failed attempts'}, is_parallel=True),
         'bad-events': Row('300 bad events in a row', bad_events, DELAY),
+        'hopeless': Row('200 hopeless events', hopeless, {'seconds': 'until a good retry (s)', 'failed': 'failed attempts in the first minute'},
+                        WORKERS_WITH_BACKOFF, is_parallel=True),
         'retry-after': Row('one event always gets `Retry-After: 60`', retry_after, DELAY, BRIDGES),
         'unroutable': Row('100 unroutable requests', unroutable, {'lost': 'accepted and lost'}, BRIDGES, INBOUND, is_parallel=True)}
 
 
 def measure(run: Run, name: str, row: Row) -> Figures:
-    with Contender(run.broker, name, RETRY_S, row.direction) as contender:
+    program, settings = (DEF, Settings(backoff=BACKOFF_DELAYS)) if name == BACKOFF else (name, Settings())
+    with Contender(run.broker, program, RETRY_S, row.direction, settings=settings) as contender:
         figures = row.cause(contender, 0.1 if run.is_smoke else 1)
     return figures
 

@@ -6,6 +6,7 @@ import time
 from typing import Any
 
 EVENTS_MAX = 16 * 2**20
+DELAYED_MAX = 2**16  # an event with a due time has a lower number
 ALWAYS = 255  # as an event's `failures`: no attempt succeeds
 
 
@@ -14,32 +15,37 @@ class AttemptFailed(Exception):
 
 
 class Ledger:
-    """An event has a `number`, the count of its first attempts that fail (`failures`), and the duration of a success (`seconds`)."""
+    """An event has a `number`, the count of its first attempts that fail (`failures`), and the duration of a success (`seconds`).
+
+    A delayed event also has `due`, in the seconds of time.time()."""
 
     def __init__(self, path: str) -> None:
         with open(path, 'a+b') as file:
-            file.truncate(2 * EVENTS_MAX + 1)
-            counts = memoryview(mmap.mmap(file.fileno(), 0))
+            file.truncate(8 * DELAYED_MAX + 2 * EVENTS_MAX + 1)
+            mapped = memoryview(mmap.mmap(file.fileno(), 0))
         self.path = path
+        self.lateness_s, counts = mapped[:8 * DELAYED_MAX].cast('d'), mapped[8 * DELAYED_MAX:]
         self.failures, self.successes, self._outage = counts[:EVENTS_MAX], counts[EVENTS_MAX:-1], counts[-1:]
 
     def set_outage(self, is_down: bool) -> None:
         self._outage[0] = is_down
 
-    def _fail_as_planned(self, event: dict[str, Any]) -> None:
+    def _begin_attempt(self, event: dict[str, Any]) -> None:
+        if 'due' in event and not self.was_attempted(event['number']):
+            self.lateness_s[event['number']] = time.time() - event['due']
         failures = self.failures[event['number']]
         if failures < event['failures'] or self._outage[0]:
             self.failures[event['number']] = min(failures + 1, ALWAYS - 1)
             raise AttemptFailed(event['number'])
 
     def handle_in_thread(self, event: dict[str, Any]) -> None:
-        self._fail_as_planned(event)
+        self._begin_attempt(event)
         if event['seconds']:
             time.sleep(event['seconds'])
         self.successes[event['number']] += 1
 
     async def handle_in_loop(self, event: dict[str, Any]) -> None:
-        self._fail_as_planned(event)
+        self._begin_attempt(event)
         if event['seconds']:
             await asyncio.sleep(event['seconds'])
         self.successes[event['number']] += 1

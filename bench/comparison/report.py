@@ -8,14 +8,19 @@ from typing import Any, NamedTuple
 from shapes import SMALL_ORDER
 from traffic import print_header, print_row, spread
 
-from comparison import bridges, faults, workers
-from comparison.contenders import ASYNC, BASES, BRIDGES, COMPARED_WITH, DEF, WORKERS
+from comparison import bridges, faults, waiting_jobs, workers
+from comparison.contenders import ASYNC, BACKOFF, BASES, BRIDGES, COMPARED_WITH, DEF, WORKERS
 from comparison.results import Rounds, Saved, column
 
 RELATIONS = {'≤': operator.le, '<': operator.lt, '≥': operator.ge, '>': operator.gt}
 QUANTITIES = {'rate': 'rate', 'cpu_us': 'CPU time', 'memory_mib': 'memory'}
 LEDGER = {'accepted': 'events accepted', 'handled': 'handled', 'bad_kept': 'bad events left in a queue', 'good_kept': 'good events left in a queue',
           'lost': '**lost**', 'duplicates': 'duplicates'}
+
+LATENESS = {'median': 'Median lateness (s)', 'p99': 'p99 lateness (s)', 'worst': 'Worst lateness (s)'}
+JOBS = {'early': 'Early', 'unfinished': 'Unfinished', 'lost': 'Lost', 'duplicates': 'Duplicates'}
+MEMORY = {'worker_idle': 'Worker, idle (MiB)', 'worker_waiting': 'Worker, jobs waiting (MiB)', 'worker_peak': 'Worker, peak (MiB)',
+          'broker_idle': 'Broker, idle (MiB)', 'broker_waiting': 'Broker, jobs waiting (MiB)', 'broker_peak': 'Broker, resident peak (MiB)'}
 
 
 class Goal(NamedTuple):
@@ -45,11 +50,17 @@ def divide(rounds: Rounds, ours: str, rival: str, key: str) -> list[float]:
     return list(map(operator.truediv, column(rounds[ours], key), column(rounds[rival], key)))
 
 
-def judge(goal: Goal, ratios: Sequence[float]) -> str:
-    holds = RELATIONS[goal.relation]
-    if not holds(statistics.median(ratios), goal.limit):
-        return '**no**'
-    return 'yes' if all(holds(ratio, goal.limit) for ratio in ratios) else 'yes, but not in each round'
+def print_goal(title: str, quantity: str, values: Sequence[float], relation: str, limit: float) -> None:
+    holds = RELATIONS[relation]
+    if not holds(statistics.median(values), limit):
+        verdict = '**no**'
+    else:
+        verdict = 'yes' if all(holds(value, limit) for value in values) else 'yes, but not in each round'
+    print_row(title, quantity, format_values(values, 2), f'{relation} {limit}', verdict)
+
+
+def format_values(values: Sequence[float], decimals: int) -> str:
+    return spread(values, decimals) if min(values) < max(values) else f'{values[0]:,.{decimals}f}'
 
 
 def print_heading(title: str, results: dict[str, Saved]) -> None:
@@ -75,16 +86,15 @@ def print_speed(rows: dict[str, Any], results: dict[str, Saved]) -> None:
     print_header('Load', 'Ratio', 'Result', 'Goal', 'Goal holds')
     for row, saved in results.items():
         for position, goal in enumerate(list_goals(row, saved.rounds)):
-            ratios = divide(saved.rounds, goal.ours, goal.rival, goal.key)
-            print_row('' if position else rows[row].title, f'{QUANTITIES[goal.key]}, {goal.ours} ÷ {goal.rival}', spread(ratios, 2),
-                      f'{goal.relation} {goal.limit}', judge(goal, ratios))
+            print_goal('' if position else rows[row].title, f'{QUANTITIES[goal.key]}, {goal.ours} ÷ {goal.rival}',
+                       divide(saved.rounds, goal.ours, goal.rival, goal.key), goal.relation, goal.limit)
 
 
 def format_fault(rounds: Rounds, name: str, key: str) -> str:
     if name not in rounds:
         return ''
-    values, decimals = column(rounds[name], key), int(key == 'seconds')
-    text = spread(values, decimals) if min(values) < max(values) else f'{values[0]:,.{decimals}f}'
+    values = column(rounds[name], key)
+    text = format_values(values, int(key == 'seconds'))
     return f'{text}, unfinished' if key == 'seconds' and max(values) >= faults.RECOVERY_S_MAX else text
 
 
@@ -101,14 +111,55 @@ def print_faults(contenders: Sequence[str], results: dict[str, Saved]) -> None:
         print_row('' if position else 'ledger of all rounds', title, *(f'{sum(column(all_rounds[name], key)):,.0f}' for name in names))
 
 
+def print_recovery_goal(rounds: Rounds) -> None:
+    rivals = [name for name in rounds if name in WORKERS and name in COMPARED_WITH]
+    if BACKOFF not in rounds or not rivals:
+        return
+    best = min(rivals, key=lambda name: statistics.median(column(rounds[name], 'seconds')))
+    print_header('Fault', 'Ratio', 'Result', 'Goal', 'Goal holds')
+    print_goal(faults.ROWS['outage'].title, f'recovery, {BACKOFF} ÷ {best}', divide(rounds, BACKOFF, best, 'seconds'), '≤', 1.1)
+
+
+def print_waiting_jobs(results: dict[str, Saved]) -> None:
+    rows = waiting_jobs.ROWS
+    print_header('Jobs are due', 'Delays', 'Program', *LATENESS.values())
+    for row, saved in results.items():
+        for kind in rows[row].kinds:
+            for position, (name, rounds) in enumerate(saved.rounds.items()):
+                titles = ('', '') if position else (rows[row].title, waiting_jobs.KINDS[kind])
+                print_row(*titles, name, *(format_values(column(rounds, f'{kind}_{key}'), 2) for key in LATENESS))
+    for columns in MEMORY, JOBS:
+        print_header('Jobs are due', 'Program', *columns.values())
+        for row, saved in results.items():
+            for position, (name, rounds) in enumerate(saved.rounds.items()):
+                print_row('' if position else rows[row].title, name, *(format_values(column(rounds, key), 0) for key in columns))
+
+
+def print_waiting_goals(rounds: Rounds) -> None:
+    if DEF not in rounds:
+        return
+    row = waiting_jobs.ROWS['spread']
+    print_header('Jobs are due', 'Quantity', 'Result', 'Goal', 'Goal holds')
+    growth = [figures['worker_waiting'] - figures['worker_idle'] for figures in rounds[DEF]]
+    print_goal(row.title, f'memory of {DEF} for the waiting jobs (MiB)', growth, '<', 1)
+    for kind in row.kinds:
+        print_goal('', f'p99 lateness of {DEF} (s), {waiting_jobs.KINDS[kind]}', column(rounds[DEF], f'{kind}_p99'), '<', 1)
+
+
 def print_tables(results: dict[str, Saved]) -> None:
-    tables: dict[str, dict[str, Any]] = {'The bridge': bridges.ROWS, 'The worker': workers.ROWS, 'Faults': faults.ROWS}
+    tables: dict[str, dict[str, Any]] = {'The bridge': bridges.ROWS, 'The worker': workers.ROWS, 'Faults': faults.ROWS, 'Waiting jobs': waiting_jobs.ROWS}
     for title, rows in tables.items():
         if not (selected := {row: results[row] for row in rows if row in results}):
             continue
         print_heading(title, selected)
         if rows is faults.ROWS:
             print_faults(BRIDGES, selected)
-            print_faults(WORKERS, selected)
+            print_faults(faults.WORKERS_WITH_BACKOFF, selected)
+            if 'outage' in selected:
+                print_recovery_goal(selected['outage'].rounds)
+        elif rows is waiting_jobs.ROWS:
+            print_waiting_jobs(selected)
+            if 'spread' in selected:
+                print_waiting_goals(selected['spread'].rounds)
         else:
             print_speed(rows, selected)

@@ -46,7 +46,7 @@ class Run(NamedTuple):
             order = rotated(names, number)
             for name, figures in zip(order, apply(measure, order)):
                 rounds[name].append(figures)
-                summary = ', '.join(f'{key} {round(value, 1)}' for key, value in figures.items())
+                summary = ', '.join(f'{key} {round(value, 2)}' for key, value in figures.items())
                 print(f'{time.strftime("%T")} {row}, round {number + 1}, {name}: {summary}', file=sys.stderr)
         method = '**smoke test, whose figures mean nothing**' if self.is_smoke else f'`--rounds {self.rounds} --seconds {self.seconds:g}`'
         draft = self.folder / f'{row}.new'

@@ -86,17 +86,22 @@ def set_up_dramatiq() -> None:
     logging.disable(logging.INFO)
 
 
-def run_celery() -> None:
+def make_celery() -> Any:
     import celery
 
     app = celery.Celery(broker=SETTINGS.url)
-    app.conf.update(task_default_queue=SETTINGS.queue, task_default_queue_type='quorum', task_default_exchange_type='topic',
-                    task_acks_late=True, task_reject_on_worker_lost=True, broker_transport_options={'confirm_publish': True},
+    app.conf.update(task_default_queue=SETTINGS.queue, task_acks_late=True, task_reject_on_worker_lost=True, broker_transport_options={'confirm_publish': True},
                     task_ignore_result=True, worker_enable_remote_control=False)
+    if SETTINGS.is_quorum:
+        app.conf.update(task_default_queue_type='quorum', task_default_exchange_type='topic')
     if SETTINGS.prefetch:
         app.conf.worker_prefetch_multiplier = SETTINGS.prefetch // SETTINGS.handlers
     app.task(book, name='book', autoretry_for=(Exception,), retry_backoff=BACKOFF_S_MIN, retry_backoff_max=BACKOFF_S_MAX, max_retries=None)
-    app.worker_main(['--quiet', 'worker', f'--concurrency={SETTINGS.handlers}', '--without-gossip', '--without-mingle', '--without-heartbeat'])
+    return app
+
+
+def run_celery() -> None:
+    make_celery().worker_main(['--quiet', 'worker', f'--concurrency={SETTINGS.handlers}', '--without-gossip', '--without-mingle', '--without-heartbeat'])
 
 
 if __name__ == '__main__':
