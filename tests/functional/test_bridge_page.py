@@ -7,6 +7,7 @@ import pathlib
 import re
 import socket
 import subprocess
+import time
 import urllib.error
 import urllib.request
 
@@ -342,9 +343,10 @@ def test_it_looks_as_the_readme_shows_it(tmp_path, api, start_bridge, browser):
                    {'name': 'invoices', 'from': {'http': '/invoices'}, 'to': {'queue': 'invoices'}},
                    {'name': 'billing', 'from': {'queue': 'invoices'}, 'to': {'url': f'{api.url}/billing'}, 'order': 'key',
                     'order_key': 'account-{json:/account}', 'on_block': 'wait', 'order_block_max': '1s'}]}), services=False).ready()
-    browser.resize(1280, 720)
+    browser.resize(1280, 750)
     browser.open(f'{Admin(bridge).address}/')
     for number in range(30000 if picture else 200):
+        time.sleep(0.003 if picture else 0)  # the curves show two minutes
         for path in 'orders', 'invoices':
             request = urllib.request.Request(f'http://127.0.0.1:{port}/{path}', json.dumps({'account': number % 1000}).encode(),
                                              {'Content-Type': 'application/json', 'Idempotency-Key': f'{path[:-1]}-{number}'})

@@ -86,7 +86,7 @@ def test_in_each_state_waiting_and_in_flight_add_up_to_the_count_of_rabbitmqctl(
     declare(bus, *names, kind='quorum')
     bridge = start_bridge(bridge_config(bus.url(), *routes, consumer('missing', api.url), admin=ADMIN), services=False)
     admin = Admin(bridge)
-    wait_for_waiting(admin, runs=0, paused=0, missing=None)
+    wait_for_waiting(admin, runs=0, paused=0, missing=None, configured=None)  # an empty queue without consumers may lack a leader
     admin.post('/routes/paused/pause')
     for name in names:
         send(bus, name)
