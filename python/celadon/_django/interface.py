@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Django's interface for tasks: django.tasks, or before Django 6 the package django-tasks."""
+from __future__ import annotations
+
+import datetime
+import inspect
+import sys
+from typing import Any, Optional
+
+from celadon._worker import scopes
+
+try:
+    import django
+
+    if django.VERSION >= (6,):
+        from django.tasks import TaskContext, TaskResult, TaskResultStatus, signals, task_backends
+        from django.tasks.backends.base import BaseTaskBackend
+        from django.tasks.base import Task, TaskError
+    else:
+        import django_tasks.checks  # noqa: F401; registers the checks, also without INSTALLED_APPS
+        from django_tasks import TaskContext, TaskResult, TaskResultStatus, signals, task_backends
+        from django_tasks.backends.base import BaseTaskBackend
+        from django_tasks.base import Task, TaskError
+except ImportError as error:
+    raise ImportError(
+        "celadon.django needs Django's tasks: run `pip install 'django>=6'`, or for Django 5.2 "
+        "`pip install 'django-tasks>=0.12'`"
+    ) from error
+
+__all__ = [
+    'BaseTaskBackend',
+    'TaskContext',
+    'TaskError',
+    'TaskResultStatus',
+    'find_task',
+    'make_result',
+    'signals',
+    'takes_arguments',
+    'task_backends',
+]
+
+
+def find_task(path: str) -> Any:
+    """The Task with this module and name, or None. A message chooses `path`, so this function
+    imports nothing, and evaluates no lazy module or object."""
+    module, _, name = path.rpartition('.')
+    if module == '__main__':  # that is another module in each program
+        return None
+    task = inspect.getattr_static(sys.modules.get(module), name, None)
+    return task if issubclass(type(task), Task) else None
+
+
+def takes_arguments(task: Any, args: Any, kwargs: Any) -> bool:
+    context = ['context'] if task.takes_context else []
+    return scopes.accepts(task.func, *context, *args, **kwargs)
+
+
+def make_result(
+    task: Any, result_id: Optional[str], args: Any, kwargs: Any, enqueued_at: datetime.datetime
+) -> Any:
+    """The TaskResult of a task that has not started."""
+    return TaskResult(
+        task=task,
+        id=result_id,
+        status=TaskResultStatus.READY,
+        args=args,
+        kwargs=kwargs,
+        backend=task.backend,
+        enqueued_at=enqueued_at,
+        started_at=None,
+        last_attempted_at=None,
+        finished_at=None,
+        errors=[],
+        worker_ids=[],
+    )

@@ -1,0 +1,119 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A backend's OPTIONS and QUEUES in the setting TASKS, and their checks."""
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection, Mapping
+from typing import Any, Optional
+
+from celadon._common import checks
+from celadon._common.masking import describe_type, describe_value
+from celadon._worker.options import Policy, check_prefetch
+
+DEFAULTS: dict[str, Any] = {
+    'prefix': 'tasks.',
+    'concurrency': 4,
+    'prefetch': None,
+    'timeout': 10 * 60,
+    'backoff': None,
+    'max_attempts': None,  # the default depends on `backoff`
+    'quorum': True,
+    'declare': True,
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Queue:
+    """The options of one of Django's queues."""
+
+    name: str  # in Django
+    broker_name: str
+    concurrency: int
+    prefetch: Optional[int]
+    quorum: bool
+    declare: bool
+    policy: Policy
+
+
+def _check_names(options: Any) -> None:
+    if not isinstance(options, Mapping):
+        raise TypeError(f'expected a dict of options, not {describe_type(options)}')
+    for name in options:
+        if name not in DEFAULTS:
+            raise ValueError(
+                f'{describe_value(name)} is not an option. The options are {", ".join(DEFAULTS)}'
+            )
+
+
+def _check_values(options: Mapping[str, Any]) -> None:
+    """Policy checks the other options."""
+    checks.short_string('prefix', options['prefix'])
+    concurrency = options['concurrency']
+    if type(concurrency) is not int:
+        raise TypeError(f'concurrency={describe_value(concurrency)}: expected an integer')
+    checks.concurrency(concurrency)
+    check_prefetch(options['prefetch'], concurrency)
+    for name in 'quorum', 'declare':
+        if options[name] not in (True, False):
+            raise TypeError(f'{name}={describe_value(options[name])}: expected True or False')
+
+
+def _make_policy(options: Mapping[str, Any], has_own_limit: bool) -> Policy:
+    """Tasks for Django's own backends expect no retry, so only the user's options add attempts."""
+    policy = Policy(
+        timeout=options['timeout'],
+        retry_queue=None,
+        failure_pause=1,
+        max_attempts=options['max_attempts'],
+        backoff=options['backoff'],
+        limits_retry=has_own_limit,
+        needs_delays=True,  # for unknown tasks
+    )
+    if has_own_limit:
+        return policy
+    return dataclasses.replace(policy, max_attempts=len(policy.backoff or ()) + 1)
+
+
+def _read_queue(name: str, given: Mapping[str, Any]) -> Queue:
+    options = {**DEFAULTS, **given}
+    _check_values(options)
+    broker_name = options['prefix'] + name
+    checks.short_string('queue', broker_name)
+    return Queue(
+        name=name,
+        broker_name=broker_name,
+        concurrency=options['concurrency'],
+        prefetch=options['prefetch'],
+        quorum=options['quorum'],
+        declare=options['declare'],
+        policy=_make_policy(options, has_own_limit='max_attempts' in given),
+    )
+
+
+def _check_queue_names(names: Any) -> None:
+    """To Django, an empty QUEUES permits every name. No worker would consume such a queue."""
+    is_collection = isinstance(names, Collection) and not isinstance(names, str)
+    if not (is_collection and names and all(isinstance(name, str) and name for name in names)):
+        raise ValueError(
+            "expected the name of each queue, as in ['default', 'mail'], or a dict with the "
+            'options of each queue'
+        )
+
+
+def read_queues(alias: str, params: Mapping[str, Any]) -> dict[str, Queue]:
+    """The queues of TASKS[alias], by name. A ValueError names the place of the first mistake."""
+    shared, names = params.get('OPTIONS', {}), params.get('QUEUES', ['default'])
+    queues = {}
+    try:
+        place = "['OPTIONS']"
+        _check_names(shared)
+        place = "['QUEUES']"
+        _check_queue_names(names)
+        for name in sorted(names):
+            place = f', queue {name!r}'
+            own = names[name] if isinstance(names, Mapping) else {}
+            _check_names(own)
+            queues[name] = _read_queue(name, {**shared, **own})
+    except (TypeError, ValueError) as error:
+        raise ValueError(f'TASKS[{alias!r}]{place}: {error}') from None
+    return queues

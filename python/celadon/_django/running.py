@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The handler that runs a task's message, and sends Django's signals.
+
+Design notes. The handler is a plain function, so each task runs in a thread, also an `async def`
+task. Signals use send_robust(), because a receiver's error must not fail a finished task."""
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import os
+import socket
+import traceback
+from collections.abc import AsyncGenerator, Awaitable, Generator
+from typing import Any
+
+from django.conf import settings
+from django.utils import timezone
+
+from celadon._aio import stopping
+from celadon._aio.plain_messages import Message
+from celadon._django import database, interface, postponing
+from celadon._django.interface import TaskResultStatus, signals
+from celadon._django.message import TaskMessage, decode
+from celadon._django.options import Queue
+from celadon._runtime.errors import Retry, find_verdict
+
+ATTEMPTS_MAX = 100_000  # in worker_ids; limits the memory that a wrong header can claim
+
+
+@dataclasses.dataclass(frozen=True)
+class Context(interface.TaskContext):
+    _event: Message
+
+    def raise_if_stopping(self) -> None:
+        """As Message.raise_if_stopping(). The contexts of Django's own backends lack this
+        method."""
+        self._event.raise_if_stopping()
+
+
+def _update(result: Any, **members: Any) -> None:
+    """A TaskResult is frozen. Django's own backends change a result in the same way."""
+    for name, value in members.items():
+        object.__setattr__(result, name, value)
+
+
+def _to_django(time: datetime.datetime) -> datetime.datetime:
+    return time if settings.USE_TZ else timezone.make_naive(time)
+
+
+def _call_task(result: Any, event: Message) -> object:
+    task = result.task
+    context = [Context(task_result=result, _event=event)] if task.takes_context else []
+    value = task.call(*context, *result.args, **result.kwargs)
+    if isinstance(value, (Awaitable, Generator, AsyncGenerator)):
+        raise TypeError(
+            f'the task has returned a {type(value).__name__}, which never runs: remove `yield`, or '
+            'write `async def` for the task and for the wrappers of its decorators'
+        )
+    stopping.raise_if_swallowed(event)
+    return value
+
+
+class Handler:
+    """Runs the tasks of one queue."""
+
+    def __init__(self, bus: Any, backend: Any, queue: Queue):
+        self._bus = bus
+        self._alias = backend.alias
+        self._sender = type(backend)
+        self._queue = queue
+
+    def __call__(self, event: Message) -> None:
+        message = decode(event.payload)
+        task = interface.find_task(message.task)
+        if task is None or not interface.takes_arguments(task, message.args, message.kwargs):
+            postponing.postpone_unknown(self._bus, self._queue.broker_name, event, message)
+        elif not database.wait_until_available(event):
+            postponing.publish_again(self._bus, self._queue.broker_name, event)
+        else:
+            self._run(self._make_result(task, message, event), event)
+
+    def _make_result(self, task: Any, message: TaskMessage, event: Message) -> Any:
+        task = task.using(
+            backend=self._alias,
+            queue_name=self._queue.name,
+            priority=0,  # the task's default backend may support priorities
+            run_after=message.run_after and _to_django(message.run_after),
+        )
+        return interface.make_result(
+            task, event.message_id, message.args, message.kwargs, _to_django(message.enqueued_at)
+        )
+
+    def _run(self, result: Any, event: Message) -> None:
+        self._start(result, event.attempt)
+        try:
+            value = _call_task(result, event)
+        except BaseException as error:
+            if not self._runs_again(event, error):
+                database.note_failure(error)
+                self._fail(result, error)  # inside `except`, because Django logs the exception
+            raise
+        self._finish(result, status=TaskResultStatus.SUCCESSFUL, _return_value=value)
+
+    def _runs_again(self, event: Message, error: BaseException) -> bool:
+        """Has the task asked to continue later? It has then neither failed nor finished."""
+        if find_verdict(Retry, error) is not None:
+            return not self._queue.policy.is_last_attempt(event.attempt, is_retry=True)
+        return stopping.is_stop(event, error)
+
+    def _start(self, result: Any, attempt: int) -> None:
+        now = timezone.now()
+        _update(result, status=TaskResultStatus.RUNNING, started_at=now, last_attempted_at=now)
+        # Django counts the attempts by their workers. The earlier workers are unknown.
+        result.worker_ids.extend([''] * (min(attempt, ATTEMPTS_MAX) - 1))
+        result.worker_ids.append(f'{socket.gethostname()}:{os.getpid()}')
+        signals.task_started.send_robust(self._sender, task_result=result)
+
+    def _fail(self, result: Any, error: BaseException) -> None:
+        path = f'{type(error).__module__}.{type(error).__qualname__}'
+        result.errors.append(
+            interface.TaskError(exception_class_path=path, traceback=traceback.format_exc())
+        )
+        self._finish(result, status=TaskResultStatus.FAILED)
+
+    def _finish(self, result: Any, **members: Any) -> None:
+        _update(result, finished_at=timezone.now(), **members)
+        signals.task_finished.send_robust(self._sender, task_result=result)

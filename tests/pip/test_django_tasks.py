@@ -1,0 +1,472 @@
+# SPDX-License-Identifier: Apache-2.0
+"""celadon.django with PyPI's Django, RabbitMQ and PostgreSQL. django_site/ has the project."""
+import json
+import re
+import shutil
+import textwrap
+import time
+from pathlib import Path
+
+import pytest
+
+from installing import ROOT, Shell
+from parts import PATIENCE_S, poll, process, program
+from parts.example import Example
+from parts.postgres import Postgres
+from parts.worker_command import Application
+
+PAGE = (ROOT / 'docs/python/django-tasks.md').read_text()
+WORKERS = 'celadon.django:workers'
+QUEUE, DEAD = 'shop.default', 'shop.default.dead'
+# The libraries, and the package from which the project imports `task`.
+SETUPS = {
+    '6.1': ('"django==6.1.*"', 'django.tasks'),
+    '6.0': ('"django==6.0.*"', 'django.tasks'),
+    '5.2': ('"django==5.2.*" django-tasks', 'django_tasks'),
+    '6.1 with django-tasks': ('"django==6.1.*" django-tasks', 'django_tasks'),  # as Wagtail installs
+}
+PRELUDE = '''
+import asyncio, contextlib, datetime, os, time, django
+django.setup()
+from django.db import transaction
+from django.utils import timezone
+from jobs.tasks import *
+'''
+RECEIVERS = '''
+from celadon._django.interface import signals
+from jobs.tasks import note
+
+def receive(signal, sender, task_result, **more):
+    name, = (name for name, value in vars(signals).items() if value is signal)
+    value = task_result.return_value if task_result.status == 'SUCCESSFUL' else [error.exception_class.__name__ for error in task_result.errors]
+    note(name, task_result.args[0], task_result.status, value, sender.__name__, bool(task_result.started_at), bool(task_result.finished_at))
+    raise OSError('a faulty receiver')
+
+for signal in signals.task_enqueued, signals.task_started, signals.task_finished:
+    signal.connect(receive)
+'''
+
+
+def only_on(*setups):
+    return pytest.mark.parametrize('setup', setups, indirect=True)
+
+
+def page_block(first_line):
+    return re.search(rf'^```\w+\n({re.escape(first_line)}.*?)^```$', PAGE, re.MULTILINE | re.DOTALL)[1]
+
+
+@pytest.fixture(scope='module')
+def make_environment(installers, newest_python):
+    """Returns the `bin` of a virtual environment with the given libraries. Django 5.2 gets Debian's Python."""
+    folders = {}
+
+    def make(libraries):
+        if libraries not in folders:
+            folders[libraries] = Path(process.make_folder())
+            python = '/usr/bin/python3' if '5.2' in libraries else newest_python
+            print(Shell(folders[libraries], **installers).run(f'uv venv --python {python} && uv pip install --compile-bytecode {libraries}'))
+        return folders[libraries] / '.venv/bin'
+
+    return make
+
+
+@pytest.fixture(params=['6.1', '6.0', '5.2'])
+def setup(request, make_environment):
+    libraries, package = SETUPS[request.param]
+    return make_environment(f'{libraries} "psycopg[binary,pool]"'), package
+
+
+@pytest.fixture(scope='module')
+def postgres():
+    with Postgres() as postgres:
+        yield postgres
+
+
+class Site(Application):
+    """A copy of django_site/, with a virtual host and an empty table."""
+
+    def __init__(self, folder, bus, postgres, setup):
+        super().__init__(folder, bus.url())
+        self.bus, self.postgres = bus, postgres
+        shutil.copytree(Path(__file__).parent / 'django_site', folder, dirs_exist_ok=True)
+        (folder / 'notes').touch()
+        postgres.query('DROP TABLE IF EXISTS jobs_order; CREATE TABLE jobs_order (id integer PRIMARY KEY, bookings integer DEFAULT 0)')
+        self.database = {'ENGINE': 'django.db.backends.postgresql', 'NAME': 'postgres', 'USER': 'shop', 'HOST': postgres.options['host']}
+        self.environment.update(PATH=f'{setup[0]}:/usr/bin:/bin', TASKS_PACKAGE=setup[1], DJANGO_SETTINGS_MODULE='settings')
+        self.configure()
+
+    def configure(self, queues=('default',), options=None, **settings):
+        backend = {'BACKEND': 'celadon.django.Backend', 'QUEUES': queues, 'OPTIONS': {'prefix': 'shop.', **(options or {})}}
+        self.environment['SETTINGS'] = json.dumps({'DATABASES': {'default': self.database}, 'TASKS': {'default': backend}, **settings})
+
+    def extend_tasks(self, source):
+        with open(self.folder / 'jobs/tasks.py', 'a') as file:
+            file.write(source)
+
+    def python(self, source, **variables):
+        """Run code as the web process, and return its output."""
+        done = self.run('python3', '-c', PRELUDE + textwrap.dedent(source), **variables)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def notes(self, kind):
+        lines = (self.folder / 'notes').read_text().split('\n')[:-1]
+        return [values for name, *values in map(json.loads, lines) if name == kind]
+
+    def await_notes(self, kind, count=1):
+        poll(lambda: len(self.notes(kind)) >= count, f'{count} notes of {kind}')
+        return self.notes(kind)
+
+    def take_bodies(self, queue, count=None):
+        return [json.loads(message.body) for message in self.bus.take(queue, count)]
+
+    def bookings(self):
+        return dict(self.postgres.query('SELECT id, bookings FROM jobs_order'))
+
+    def await_bookings(self, numbers):
+        poll(lambda: set(numbers) <= {number for number, count in self.bookings().items() if count}, 'the bookings', 4 * PATIENCE_S)
+
+
+@pytest.fixture
+def site(tmp_path, broker, postgres, setup):
+    return Site(tmp_path, broker.vhost(), postgres, setup)
+
+
+# --- The manual
+
+@only_on('6.1', '6.0')
+def test_the_pages_first_run_works(setup, tmp_path):
+    project = Application(shutil.copytree(ROOT / 'examples/django-store', tmp_path / 'project'), '')
+    for name in 'store/settings.py', 'store/tasks.py':
+        assert page_block(f'# {name}').partition('\n')[2] in (project.folder / name).read_text()
+    console = page_block('$ export')
+    script = '\n'.join(re.findall(r'^\$ (.*)', console, re.MULTILINE))
+    script = re.sub(r'(?m)^grep .*', r'until \g<0>; do sleep 0.1; done', script)
+    with open(tmp_path / 'output', 'w') as output, Example('bash', '-ec', script, cwd=project.folder, stdout=output, env=project.environment | {
+            'PATH': f'{setup[0]}:{Path(program()).parent}:/usr/bin:/bin'}) as shell:
+        assert shell.wait_exit() == 0 and not shell.log.items()
+    without_time = lambda text: re.sub(r'(?m)^[-\d :,]+', '', text)
+    assert without_time((tmp_path / 'output').read_text()) == without_time(re.sub(r'(?m)^\$ .*\n', '', console))
+
+
+def test_each_queue_has_its_options_and_a_worker_can_serve_fewer_queues(site):
+    site.configure({'default': {}, 'imports': {'concurrency': 1, 'prefetch': 3, 'timeout': 1500, 'quorum': False}}, {'concurrency': 2})
+    (site.folder / 'some.py').write_text(page_block('# store/workers.py') + "wrong = functools.partial(celadon.django.workers, queues=['mail'])")
+    site.python("echo.enqueue('default'); describe.using(queue_name='imports').enqueue()")
+    with site.start('some:imports') as worker:
+        assert 'queue shop.imports: concurrency 1, timeout 1500 s, max attempts 1' in worker.wait_for('WORKER-READY')
+        assert site.await_notes('describe')[0][0]['queue'] == 'imports'
+        assert site.bus.broker.evaluate(f'[proplists:get_value(prefetch_count, C) || C <- rabbit_amqqueue:consumers_all(<<"{site.bus.name}">>)]') == '[3]'
+        assert worker.stop() == 0 and not site.notes('echo')
+    with site.start(WORKERS) as worker:
+        worker.wait_for('queue shop.default: concurrency 2, timeout 600 s, max attempts 1')
+        site.await_notes('echo')
+    with site.bus.channel() as channel:  # the broker refuses another type
+        channel.queue_declare('shop.imports', durable=True, auto_delete=False)
+    assert 'rabbit_quorum_queue' in site.bus.broker.evaluate(
+        f'amqqueue:get_type(element(2, rabbit_amqqueue:lookup(rabbit_misc:r(<<"{site.bus.name}">>, queue, <<"{QUEUE}">>))))')
+    status, errors = site.fail('some:wrong')
+    assert status == 1 and "has the queue 'mail'. The queues are default, imports" in errors
+
+
+# --- Enqueueing
+
+def test_only_the_last_commit_publishes(site):
+    site.configure(DATABASES={'default': site.database, 'other': site.database})
+    site.python('''
+        with contextlib.suppress(OSError), transaction.atomic():
+            echo.enqueue('rolled back')
+            raise OSError
+        with contextlib.suppress(OSError), transaction.atomic('other'):
+            with transaction.atomic():
+                echo.enqueue('the outer database has rolled back')
+            raise OSError
+        with transaction.atomic('other'):
+            with transaction.atomic():
+                arguments = [3]
+                echo.enqueue(arguments)
+                arguments.append('too late')
+                with contextlib.suppress(OSError), transaction.atomic():
+                    echo.enqueue('rolled back to a savepoint')
+                    raise OSError
+            celadon.publish(os.environ['CELADON_URL'], 'shop.default', {'args': [2]}, declare=True, quorum=True)
+        asyncio.run(echo.aenqueue(4))
+        transaction.set_autocommit(False)
+        with transaction.atomic():
+            echo.enqueue(5)
+        ''')
+    assert [body['args'] for body in site.take_bodies(QUEUE)] == [[2], [[3]], [4], [5]]
+
+
+def test_a_mistake_raises_before_the_commit(site):
+    errors = site.python('''
+        async def in_a_coroutine():
+            echo.enqueue()
+        @task
+        def in_the_script():
+            pass
+        def with_url(url):
+            os.environ['CELADON_URL'] = url
+            echo.enqueue()
+        for mistake in (lambda: book.enqueue(1, colour=2), in_the_script.enqueue, lambda: asyncio.run(in_a_coroutine()), lambda: echo.enqueue(object()),
+                        lambda: echo.enqueue(float('nan')), lambda: echo.using(run_after=timezone.now() + datetime.timedelta(days=101)).enqueue(),
+                        lambda: echo.using(priority=1), lambda: echo.get_result('1'), lambda: with_url(''), lambda: with_url('ftp://user:hunter2@127.0.0.1/')):
+            with transaction.atomic():
+                try:
+                    mistake()
+                except Exception as error:
+                    print(error)
+        ''').splitlines()
+    expected = ['1 by position, and colour by name', 'not the main script', 'await echo.aenqueue', 'Unsupported type', 'JSON', 'at most 100 days', 'priority',
+                'does not support retrieving', 'CELADON_URL is not set', 'CELADON_URL: ']
+    assert len(errors) == len(expected) and all(words in error and 'hunter2' not in error for words, error in zip(expected, errors)), errors
+    assert site.bus.queues() == {}
+
+
+@only_on('6.1')
+def test_without_a_broker_the_row_commits_and_the_caller_gets_the_error(site):
+    done = site.run('python3', '-c', PRELUDE + 'with transaction.atomic(): book.enqueue(Order.objects.create(id=1).id)',
+                    CELADON_URL=site.bus.url(port=process.free_port()))
+    assert done.returncode == 1 and 'celadon.aio.Messag' in done.stderr
+    assert site.bookings() == {1: 0}
+
+
+@only_on('6.1')
+def test_without_declare_nothing_creates_the_queue(site):
+    site.configure(options={'declare': False})
+    assert 'MessageUndeliverable' in site.run('python3', '-c', PRELUDE + 'echo.enqueue()').stderr
+    assert site.fail(WORKERS)[0] == 3 and QUEUE not in site.bus.queues()
+
+
+def test_the_stored_message_is_written_and_read(site):
+    result_id = site.python("print(echo.enqueue(17, colour='é').id)").strip()
+    message, = site.bus.take(QUEUE, 1)
+    assert re.fullmatch(rb'{"task": "jobs.tasks.echo", "args": \[17\], "kwargs": {"colour": "\\u00e9"}, '
+                        rb'"enqueued_at": "[-\d]{10}T[\d:.]+\+00:00", "run_after": null}', message.body)
+    assert [message.properties[name] for name in ('message_id', 'content_type', 'delivery_mode')] == [result_id, 'application/json', 2]
+    site.bus.publish(b'{"task": "jobs.tasks.echo", "args": [17], "kwargs": {"a": null}, "enqueued_at": "2027-01-04T09:30:00+00:00", "run_after": null}',
+                     exchange='', key=QUEUE)
+    with site.start(WORKERS):
+        assert site.await_notes('echo') == [[[17], {'a': None}]]
+
+
+# --- Running
+
+@only_on(*SETUPS)
+def test_sync_and_async_tasks_run(site):
+    with site.start(WORKERS) as worker:
+        site.python("echo.enqueue(1, b=[2]); Order.objects.create(id=1); count_orders.enqueue()")
+        assert sorted(site.await_notes('echo', 2), key=str) == [[['from a task'], {}], [[1], {'b': [2]}]]
+        assert site.notes('orders') == [[1]]
+        assert worker.stop() == 0 and site.take_bodies(DEAD) == []
+
+
+@pytest.mark.parametrize('use_tz', [True, False])
+def test_run_after_delays_a_task_whose_context_has_its_times(site, use_tz):
+    site.configure(USE_TZ=use_tz, TIME_ZONE='Asia/Tokyo')
+    with site.start(WORKERS):
+        result_id, enqueued_at, run_after, due = site.python('''
+            due = timezone.now() + datetime.timedelta(seconds=2)
+            result = describe.using(run_after=due).enqueue()
+            print(result.id, result.enqueued_at, due, due.timestamp(), sep='|')
+            ''').split('|')
+        (seen,), = site.await_notes('describe')
+    assert seen.pop('now') >= float(due)
+    assert seen == {'id': result_id, 'status': 'RUNNING', 'queue': 'default', 'attempt': 1, 'enqueued_at': enqueued_at, 'run_after': run_after}
+
+
+def test_only_the_options_and_retry_add_attempts(site):
+    site.configure({'default': {}, 'mail': {'backoff': [1, 1]}, 'limited': {'max_attempts': 2}})
+    site.extend_tasks(RECEIVERS)
+    site.python('''
+        for how in 'error', 'exit', 'coroutine', 'retry':
+            fail.enqueue(how, how)
+        fail.using(queue_name='mail').enqueue('backoff')
+        fail.using(queue_name='mail').enqueue('reject', 'reject')
+        fail.using(queue_name='limited').enqueue('limited error')
+        fail.using(queue_name='limited').enqueue('limited retry', 'retry')
+        ''')
+    attempts = {'error': 1, 'exit': 1, 'coroutine': 1, 'retry': 3, 'backoff': 3, 'reject': 1, 'limited error': 2, 'limited retry': 2}
+    with site.start(WORKERS) as worker:
+        site.await_notes('retry', 3)
+        dead = [body['args'][0] for queue, count in [(DEAD, 3), ('shop.mail.dead', 2), ('shop.limited.dead', 2)] for body in site.take_bodies(queue, count)]
+        assert worker.stop() == 0
+    assert set(dead) == attempts.keys() - {'retry'} and site.take_bodies(DEAD) == []
+    assert {name: site.notes(name) for name in attempts} == {name: [[n + 1] for n in range(count)] for name, count in attempts.items()}
+    finished = sorted(note[:2] for note in site.notes('task_finished') if 'retry' in note[0])
+    assert finished == [['limited retry', 'FAILED'], ['retry', 'SUCCESSFUL']]
+
+
+def test_signals_are_sent_and_a_faulty_receiver_changes_nothing(site):
+    site.extend_tasks(RECEIVERS)
+    site.python("with transaction.atomic(): echo.enqueue('good'); fail.enqueue('bad')")
+    assert site.notes('task_enqueued') == [[name, 'READY', [], 'Backend', False, False] for name in ('good', 'bad')]
+    with site.start(WORKERS) as worker:
+        assert sorted(site.await_notes('task_finished', 2)) == [['bad', 'FAILED', ['OSError'], 'Backend', True, True],
+                                                                ['good', 'SUCCESSFUL', "{'not JSON'}", 'Backend', True, True]]
+        assert site.take_bodies(DEAD, 1)[0]['args'] == ['bad']
+        assert worker.stop() == 0
+    assert sorted(site.notes('task_started')) == [[name, 'RUNNING', [], 'Backend', True, False] for name in ('bad', 'good')]
+    assert len(site.notes('echo')) == 1 and site.take_bodies(DEAD) == site.take_bodies(QUEUE) == []
+
+
+def test_a_stop_requeues_a_long_task_and_a_timeout_fails_it(site):
+    site.configure({'default': {}, 'short': {'timeout': 0.5}})
+    site.extend_tasks(RECEIVERS)
+    (site.folder / 'hold').touch()
+    site.python('''
+        import_rows.enqueue('sync'); import_rows.enqueue('swallowing', swallows=True); import_rows_async.enqueue('async')
+        import_rows.using(queue_name='short').enqueue('late')
+        ''')
+    with site.start(WORKERS) as worker:
+        site.await_notes('begun', 4)
+        assert 'timeout of 0.5 s' in site.bus.take('shop.short.dead', 1)[0].headers['x-celadon-error']
+        assert worker.stop() == 0
+    assert [note[:2] for note in site.notes('task_finished')] == [['late', 'FAILED']]
+    (site.folder / 'hold').unlink()
+    with site.start(WORKERS):
+        assert sorted(site.await_notes('imported', 3)) == [['async'], ['swallowing'], ['sync']]
+    assert {attempt for _, attempt in site.notes('begun')} == {1}
+
+
+def test_a_message_imports_nothing_and_runs_only_a_task(site):
+    (site.folder / 'unimported.py').write_text('from jobs.tasks import note, echo\nnote("imported")')
+    site.extend_tasks('@task\ndef prepare(): add_lazy_module("lazy_module"); note("prepared")\n')  # after the start, which may read all modules
+    names = ['unimported.echo', 'lazy_module.echo', 'jobs.tasks.note', 'jobs.tasks.lazy_object', 'jobs.tasks.echo.func', 'echo', '']
+    with site.start(WORKERS):
+        site.python('prepare.enqueue()')
+        site.await_notes('prepared')
+        bodies = [{'task': name, 'args': ['called'], 'kwargs': {}, 'enqueued_at': '2020-01-01T00:00:00+00:00'} for name in names]
+        site.bus.publish(*map(json.dumps, bodies), '[1]', 'text', exchange='', key=QUEUE)
+        errors = [letter.headers['x-celadon-error'] for letter in site.bus.take(DEAD, len(names) + 2)]
+    assert sum("import its module from the application's tasks.py" in error for error in errors) == len(names)
+    assert (site.folder / 'notes').read_text() == '["prepared"]\n'
+
+
+# --- The start
+
+@only_on('6.1')
+def test_the_start_imports_the_tasks_of_the_urlconf(site):
+    (site.folder / 'urls.py').write_text('from jobs.tasks import note, task\nurlpatterns = []\n@task\ndef in_a_view(): note("in a view")')
+    site.configure(ROOT_URLCONF='urls')
+    site.python('import urls; urls.in_a_view.enqueue()')
+    with site.start(WORKERS):
+        assert site.await_notes('in a view') == [[]]
+
+
+def test_an_unknown_option_fails_the_system_checks_the_start_and_enqueue(site):
+    apps = ['jobs', site.environment['TASKS_PACKAGE']]
+    site.configure(options={'retries': 3}, INSTALLED_APPS=apps)
+    check = lambda **variables: site.run('python3', '-m', 'django', 'check', **variables)
+    problem = "TASKS['default']['OPTIONS']: 'retries' is not an option"
+    done = check()
+    assert done.returncode == 1 and f'(celadon.E001) {problem}' in done.stderr
+    site.configure(options={'retries': 3})
+    status, errors = site.fail(WORKERS)
+    assert status == 1 and f'(celadon.E001) {problem}' in errors
+    assert problem in site.run('python3', '-c', PRELUDE + 'echo.enqueue()').stderr
+    site.configure(INSTALLED_APPS=apps)
+    for url, status, words in ('', 0, 'celadon.W001'), ('ftp://127.0.0.1/', 1, 'celadon.E002'), (site.bus.url(), 0, 'no issues'):
+        done = check(CELADON_URL=url)
+        assert done.returncode == status and words in done.stdout + done.stderr
+    assert site.bus.queues() == {}
+
+
+@only_on('6.1')
+def test_the_start_explains_missing_settings(site):
+    status, errors = site.fail(WORKERS, DJANGO_SETTINGS_MODULE='')
+    assert status == 1 and 'set DJANGO_SETTINGS_MODULE' in errors
+    site.configure(TASKS={'default': {'BACKEND': 'django.tasks.backends.immediate.ImmediateBackend'}})
+    status, errors = site.fail(WORKERS)
+    assert status == 1 and "TASKS has no BACKEND 'celadon.django.Backend'" in errors
+
+
+def test_the_start_fails_without_the_permission_for_delays(site):
+    user = site.bus.add_user([r'^(shop[.]|amq[.]default$)'] * 3)
+    status, errors = site.fail(WORKERS, CELADON_URL=site.bus.url(user))
+    assert status == 3 and 'celadon.delay.' in errors
+
+
+def test_django_5_without_django_tasks_is_told_what_to_install(make_environment, tmp_path):
+    done = Application(tmp_path, '').run(make_environment('"django==5.2.*"') / 'python3', '-c', 'import celadon.django')
+    assert "pip install 'django-tasks>=0.12'" in done.stderr.splitlines()[-1]
+
+
+# --- Outages, and the ledger
+
+@only_on('6.1')
+def test_a_task_that_waits_for_the_database_survives_its_timeout_and_a_stop(site):
+    site.configure(options={'timeout': 1, 'concurrency': 1})
+    site.python('Order.objects.bulk_create(Order(id=number) for number in range(3))')
+    with site.postgres.outage(), site.start(WORKERS) as worker:
+        site.python('book.enqueue(0); book.enqueue(1)')
+        assert site.take_bodies(DEAD, 1)[0]['args'] == [0]
+        worker.log.first(lambda line: worker.count('WORKER-OVERRUN') >= 2, what='a task that was published again')
+        assert worker.count('WORKER-DATABASE-DOWN') and worker.stop() == 0
+    site.configure(options={'concurrency': 1})
+    with site.postgres.outage(), site.start(WORKERS) as worker:
+        site.python('book.enqueue(2)')
+        worker.wait_for('WORKER-DATABASE-DOWN')
+        assert worker.stop() == 0
+    assert [body['args'] for body in site.take_bodies(DEAD)] == [[1]]
+    assert [body['args'] for body in site.take_bodies(QUEUE)] == [[2]]
+
+
+WEB = '''
+from itertools import count
+for number in count():
+    if os.path.exists('end'):
+        break
+    with contextlib.suppress(OSError), transaction.atomic():
+        Order.objects.create(id=number)
+        (book, added, changed)[number % 3].enqueue(number)
+        time.sleep(0.02)  # a task that was published already would find no row
+        if number % 5 == 4:
+            raise OSError
+'''
+
+
+def await_more_bookings(site, count=10):
+    total = lambda: sum(map(bool, site.bookings().values()))
+    goal = total() + count
+    poll(lambda: total() >= goal, 'more bookings')
+
+
+@pytest.mark.parametrize('setup, connections', [('6.1', {}), ('6.0', {'CONN_MAX_AGE': None}), ('5.2', {'OPTIONS': {'pool': True}, 'CONN_HEALTH_CHECKS': True})],
+                         indirect=['setup'], ids=['6.1', '6.0-persistent', '5.2-pool'])
+def test_no_task_is_lost_in_a_rolling_deploy_a_kill_and_a_database_outage(site, connections):
+    concurrency, hold = 4, site.folder / 'hold'
+    site.configure(DATABASES={'default': site.database | connections})
+    with Example('python3', '-c', PRELUDE + WEB, cwd=site.folder, env=site.environment | {'NEW': '1'}) as web, site.start(WORKERS) as old:
+        old.wait_for('WORKER-TASK-UNKNOWN')
+        await_more_bookings(site)
+        with site.start(WORKERS, NEW='1') as killed:
+            assert old.stop() == 0
+            await_more_bookings(site)
+            assert max(site.bookings().values()) == 1, 'the deploy has repeated a task'
+            hold.touch()
+            site.python('book.enqueue(Order.objects.create(id=-1).id, held=True)')
+            site.await_notes('held')
+            killed.kill()
+        hold.unlink()
+        with site.start(WORKERS, NEW='1') as worker:
+            await_more_bookings(site)
+            (site.folder / 'end').touch()
+            assert web.wait_exit() == 0
+            site.await_bookings(site.bookings())
+            assert site.take_bodies(DEAD) == [] and sum(count - 1 for count in site.bookings().values()) <= concurrency
+
+            backlog = range(-150, -1)
+            site.python(f'Order.objects.bulk_create(Order(id=number) for number in {backlog})')
+            with site.postgres.outage():
+                site.python(f'for number in {backlog}: book.enqueue(number)')
+                worker.log.first(lambda line: 'WORKER-DATABASE-DOWN' in line, seconds=4 * PATIENCE_S)
+                time.sleep(2)  # in which no further task may fail
+            poll(lambda: list(site.bookings().values()).count(0) == site.bus.queue(DEAD).ready, 'the backlog', 4 * PATIENCE_S)
+            print(f'{len(site.bookings())} orders, {site.bus.queue(DEAD).ready} dead letters')
+            assert 1 <= site.bus.queue(DEAD).ready <= concurrency
+            assert site.run(program(), 'replay', '--queue', DEAD).returncode == 0
+            site.await_bookings(backlog)
+            assert worker.stop() == 0
+    assert {count for number, count in site.bookings().items() if number in backlog} == {1}
+    assert site.notes('no row') == site.notes('the old function') == site.take_bodies(DEAD) == []
