@@ -395,21 +395,30 @@ def test_django_5_without_django_tasks_is_told_what_to_install(make_environment,
 # --- Outages, and the ledger
 
 @only_on('6.1')
-def test_a_task_that_waits_for_the_database_survives_its_timeout_and_a_stop(site):
-    site.configure(options={'timeout': 1, 'concurrency': 1})
-    site.python('Order.objects.bulk_create(Order(id=number) for number in range(3))')
-    with site.postgres.outage(), site.start(WORKERS) as worker:
-        site.python('book.enqueue(0); book.enqueue(1)')
-        assert site.take_bodies(DEAD, 1)[0]['args'] == [0]
-        worker.log.first(lambda line: worker.count('WORKER-OVERRUN') >= 2, what='a task that was published again')
-        assert worker.count('WORKER-DATABASE-DOWN') and worker.stop() == 0
+@pytest.mark.parametrize('timeout, wait_s_max', [(1, 600), (600, 1)])
+def test_a_task_that_waits_long_for_the_database_is_published_again(site, timeout, wait_s_max):
+    site.configure(options={'timeout': timeout, 'concurrency': 1})
+    site.extend_tasks(f'from celadon._django import database\ndatabase.WAIT_S_MAX = {wait_s_max}')
+    site.python('Order.objects.create(id=1)')
+    with site.start(WORKERS):
+        with site.postgres.outage():
+            site.python('book.enqueue(0); book.enqueue(1)')
+            assert site.take_bodies(DEAD, 1)[0]['args'] == [0]
+            with site.bus.publishes() as wait_for_publish:
+                wait_for_publish(QUEUE)
+        site.await_bookings([1])
+    assert site.take_bodies(DEAD) == []
+
+
+@only_on('6.1')
+def test_a_stop_requeues_a_task_that_waits_for_the_database(site):
     site.configure(options={'concurrency': 1})
     with site.postgres.outage(), site.start(WORKERS) as worker:
-        site.python('book.enqueue(2)')
+        site.python('book.enqueue(0); book.enqueue(1)')
         worker.wait_for('WORKER-DATABASE-DOWN')
         assert worker.stop() == 0
-    assert [body['args'] for body in site.take_bodies(DEAD)] == [[1]]
-    assert [body['args'] for body in site.take_bodies(QUEUE)] == [[2]]
+    assert [[body['args'] for body in site.take_bodies(queue, 1)] for queue in (DEAD, QUEUE)] == [[[0]], [[1]]]
+    assert site.take_bodies(DEAD) == site.take_bodies(QUEUE) == []
 
 
 WEB = '''
