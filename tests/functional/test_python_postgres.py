@@ -3,15 +3,13 @@
 
 import contextlib
 import re
-import signal
-import subprocess
 import uuid
-from pathlib import Path
 
 import psycopg2
 import pytest
 
-from parts import PATIENCE_S, poll, process
+from parts import PATIENCE_S
+from parts.postgres import Postgres
 from test_python_aio import aio, in_a_loop, run_program
 from test_python_casts import until
 from test_python_worker import endless_backoff, without_collector  # noqa: F401
@@ -27,15 +25,8 @@ ASYNC_REMEDY = re.search(r'must begin with `(.*?)`', FRAMEWORKS)[1]
 @pytest.fixture(scope='module')
 def server():
     """The connection options of a server that listens only on a socket in its own folder."""
-    programs, folder = max(Path('/usr/lib/postgresql').glob('*/bin')), process.make_folder('postgres')
-    options = {'owner': 'postgres', 'cwd': folder, 'stdout': subprocess.DEVNULL}
-    initdb = process.spawn([programs / 'initdb', '--no-sync', '--auth=trust', '--username=shop', '--locale=C', '--encoding=UTF8', 'data'], **options)
-    assert process.wait_end(initdb, 4 * PATIENCE_S)
-    process.end(initdb)
-    postgres = process.spawn([programs / 'postgres', '-D', 'data', '-F', '-h', '', '-k', folder], **options)
-    poll(lambda: subprocess.run([programs / 'pg_isready', '-q', '-h', folder], check=False).returncode == 0, 'PostgreSQL')
-    yield {'host': folder, 'user': 'shop', 'dbname': 'postgres'}
-    process.end(postgres, signal.SIGINT)
+    with Postgres() as postgres:
+        yield postgres.options
 
 
 @pytest.fixture
