@@ -323,6 +323,27 @@ TEST(a_stale_event_is_not_delayed_because_the_broker_redelivers_it)
         site_free(s);
 }
 
+TEST(without_a_confirm_only_the_publish_is_repeated_until_a_stop)
+{
+        for (unsigned stops = 0; stops < 2; stops++) {
+                site *s = with_plain_queue(site_new_scripted());
+
+                s->options.retry_queue = CEL_NO;
+                s->options.max_attempts = 2;
+                start_retrying(s, HOUR, 0);
+                for (unsigned i = 0; i < 6; i++)
+                        s->scripted->outcomes[i] = i % 2 ? CEL_EUNKNOWN : CEL_ETIMEDOUT;
+                redeliver(s, 0, 1);
+                advance_seconds(s, 5);
+                CHECK_INT(count_in_log(s, "stays unacknowledged until the broker confirms"), 6);
+                advance_seconds(s, stops ? 0 : 1);
+                stop(s);
+                CHECK_INT(s->attempts, 1);
+                CHECK_STR(s->scripted->settled, stops ? "q" : "a");
+                site_free(s);
+        }
+}
+
 static int listen_until_stop(cel_ctx *ctx, void *arg)
 {
         site *s = arg;
