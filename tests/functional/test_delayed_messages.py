@@ -260,6 +260,20 @@ async def test_a_denied_retry_names_the_permission_and_gets_the_usual_backoff(bu
     assert re.search(r'WORKER-DELAY-FAILED .*"configure", "write" and "read" on celadon\.delay', caplog.text)
 
 
+@pytest.mark.parametrize('after, is_delayed', [(datetime.timedelta(seconds=1), True), ('soon', False)])
+@in_a_loop
+async def test_a_subclass_of_retry_can_have_any_value_as_its_delay(after, is_delayed):
+    attempts = []
+
+    async def handle(event):
+        attempts.append((event.attempt, 'x-celadon-retry-after' in event.headers))
+        raise type('Busy', (celadon.Retry,), {'after': after, '__init__': Exception.__init__})
+
+    async with working(MEMORY, handle, {}, max_attempts=2) as (_, worker):
+        await until(lambda: worker.stats().dead_lettered)
+    assert attempts == [(1, False), (2, is_delayed)]
+
+
 class Throttled(celadon.Retry):
     def __init__(self):
         super().__init__(datetime.timedelta(minutes=2), 'throttled')

@@ -22,7 +22,7 @@ from celadon._django import database, interface, postponing
 from celadon._django.interface import TaskResultStatus, signals
 from celadon._django.message import TaskMessage, decode
 from celadon._django.options import Queue
-from celadon._runtime.errors import Retry, find_verdict
+from celadon._runtime.errors import find_retry_delay
 
 ATTEMPTS_MAX = 100_000  # in worker_ids; limits the memory that a wrong header can claim
 
@@ -103,7 +103,7 @@ class Handler:
 
     def _runs_again(self, event: Message, error: BaseException) -> bool:
         """Has the task asked to continue later? It has then neither failed nor finished."""
-        if find_verdict(Retry, error) is not None:
+        if find_retry_delay(error) is not None:
             return not self._queue.policy.is_last_attempt(event.attempt, is_retry=True)
         return stopping.is_stop(event, error)
 

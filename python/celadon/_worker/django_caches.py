@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+from collections.abc import Iterator
 from typing import Any
 
 CLIENT = '_cache'  # a cached property of RedisCache
@@ -46,16 +47,25 @@ class RedisClients:
         if self._idle:
             self._caches = importlib.import_module('django.core.cache').caches
 
+    def _list_caches(self) -> Iterator[tuple[Any, list[object]]]:
+        """Each cache with its idle clients. A constructor's error concerns only the handlers that
+        use that cache."""
+        for alias, idle in self._idle.items():
+            try:
+                cache = self._caches[alias]
+            except Exception:
+                continue
+            yield cache, idle
+
     def borrow(self) -> None:
         """Also creates the caches, because the attempt would not see those of its child tasks."""
-        for alias, idle in self._idle.items():
-            cache = self._caches[alias]
+        for cache, idle in self._list_caches():
             with contextlib.suppress(IndexError):
                 vars(cache)[CLIENT] = idle.pop()
 
     def release(self) -> None:
         """A client with a running call is not reused, because that call may never end."""
-        for alias, idle in self._idle.items():
-            client = vars(self._caches[alias]).pop(CLIENT, None)
+        for cache, idle in self._list_caches():
+            client = vars(cache).pop(CLIENT, None)
             if client is not None and not _has_running_call(client):
                 idle.append(client)
