@@ -89,5 +89,7 @@ int bridge_look_at_delayed_messages(cel_ctx *ctx, const bridge_looking *l, bool 
         }
         int r = bridge_judge_delayed_policies(l->findings, &l->view, l->delayed_queues);
 
+        if (r >= 0 && !l->config)
+                r = bridge_judge_unused_steps(l->findings, &l->view);
         return r < 0 || !all ? r : look_for_stuck_messages(ctx, l);
 }

@@ -197,6 +197,32 @@ int bridge_judge_delayed_policies(bridge_findings *findings, const bridge_broker
         return 0;
 }
 
+int bridge_judge_unused_steps(bridge_findings *findings, const bridge_broker_view *view)
+{
+        json_auto_t *names = json_object();
+
+        if (!add_existing_queues(names, view))
+                return CEL_ENOMEM;
+        for (size_t i = 0; i < DELAY_STEPS_N && json_object_size(names) == 0; i++) {
+                json_auto_t *queue = get_or_preview_queue(view, cel__delay_steps[i].queue);
+                char origin[160];
+
+                if (!queue)
+                        return CEL_ENOMEM;
+                if (!json_object_get(json_object_get(queue, "effective_policy_definition"), "expires"))
+                        continue;
+                bridge_setting_tell(queue, "x-expires", origin, sizeof(origin));
+                bridge_find(
+                        findings, BRIDGE_UNSEEN,
+                        "whether a program uses delayed messages: \"expires\" is set%s, so RabbitMQ would delete "
+                        "such messages, and may have done so. If a program uses delays, exclude the queues " DELAY_PREFIX
+                        "* from that policy",
+                        *origin ? origin : " by a policy");
+                break;
+        }
+        return 0;
+}
+
 /* --- Stuck messages --------------------------------------------------------------------------- */
 
 void bridge_judge_unroutable(bridge_findings *findings, int64_t messages)

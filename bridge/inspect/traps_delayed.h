@@ -20,6 +20,11 @@ json_t *bridge_list_delayed_queues(const bridge_config *config);
 int bridge_judge_delayed_policies(bridge_findings *findings, const bridge_broker_view *view,
                                   const json_t *needed);
 
+/* If no queue of delayed messages exists, mention a policy that would delete a step queue. That is not a risk, because the virtual host may
+ * use no delays.
+ * Errors: CEL_ENOMEM. */
+int bridge_judge_unused_steps(bridge_findings *findings, const bridge_broker_view *view);
+
 /* Report the messages in celadon.delay.unroutable. */
 void bridge_judge_unroutable(bridge_findings *findings, int64_t messages);
 

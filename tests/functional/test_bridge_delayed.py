@@ -11,7 +11,7 @@ import time
 import pytest
 
 from parts import Admin, bridge_config, declared, entry_config, poll, run_program
-from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed
+from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report
 
 PREFIX = 'celadon.delay.'
 LATER = {'name': 'later', 'from': {'http': '/later'}, 'to': {'queue': 'orders', 'delay': '{headers.delay}', 'declare': False}}
@@ -66,10 +66,13 @@ def test_a_policy_is_reported_before_the_first_delay_and_its_remedy_works(bus, a
         each.set_tags(each.monitoring_user, 'monitoring, policymaker')
     report = plain.doctor()
     assert PREFIX not in report.problems + report.unseen + report.fine
+    report = Report('bridge', 'doctor', '--url', bus.url(), *plain._management_flag(True))
+    assert PREFIX not in report.problems and '"expires" is set by the policy "tidy", so RabbitMQ would delete' in report.unseen
     finding, = (line for line in site.check_online(management=True).risk.splitlines() if PREFIX in line)
     assert '"expires" is set by the policy "tidy"' in finding and finding in site.doctor().risk
     bus.broker.ctl(*shlex.split(finding.partition(': rabbitmqctl ')[2]))
     assert PREFIX not in site.doctor().problems
+    assert PREFIX not in Report('bridge', 'doctor', '--url', bus.url(), *plain._management_flag(True)).unseen
 
 
 @pytest.mark.long
