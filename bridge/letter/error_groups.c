@@ -63,16 +63,30 @@ static size_t measure_word(const char *text)
         return n;
 }
 
-static bool is_word(const char *word, size_t n, const char *expected)
+static bool begins_with(const char *text, const char *start)
 {
-        return n == strlen(expected) && strncasecmp(word, expected, n) == 0;
+        return strncasecmp(text, start, strlen(start)) == 0;
 }
 
-/* `is_announced`: the previous word has announced a status code. */
+static bool is_word(const char *word, size_t n, const char *expected)
+{
+        return n == strlen(expected) && begins_with(word, expected);
+}
+
+/* `is_announced`: the previous word has announced a status code. A word that only ends in "Error" announces none: KeyError quotes an id. */
 static bool announces_status(const char *word, size_t n, bool is_announced)
 {
-        return is_word(word, n, "HTTP") || is_word(word, n, "status") || is_word(word, n, "status_code") ||
+        return begins_with(word, "HTTP") || begins_with(word, "status") || is_word(word, n, "error") ||
                (is_announced && is_word(word, n, "code"));
+}
+
+/* The errors of aiohttp and requests begin with the status code, so only the following text identifies that code. */
+static bool is_status(const char *word, size_t n, bool is_announced)
+{
+        if (n != 3 || strspn(word, DIGITS) != 3 || *word < '1' || *word > '5')
+                return false;
+        return is_announced || begins_with(word + n, ", message=") ||
+               begins_with(word + n, " Client Error") || begins_with(word + n, " Server Error");
 }
 
 static bool is_continuation(char byte)
@@ -111,9 +125,8 @@ static void parse_error(const char *error, parsed_error *ret_parsed)
         *ret_parsed = (parsed_error){0};
         while (*error && !ret_parsed->is_shortened) {
                 size_t word_n = measure_word(error), n = word_n > 0 ? word_n : strcspn(error, WORD_SIGNS);
-                bool is_status = is_announced && word_n == 3 && strspn(error, DIGITS) == 3;
 
-                if (is_id(error, word_n) && !is_status)
+                if (is_id(error, word_n) && !is_status(error, word_n, is_announced))
                         add_id(ret_parsed, error, n);
                 else
                         add_text(ret_parsed, error, n);

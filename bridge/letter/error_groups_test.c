@@ -96,6 +96,23 @@ TEST(a_status_code_splits_a_group)
         check_together("status a12", "status a13", "status *");
 }
 
+TEST(the_status_code_of_a_python_client_splits_a_group_and_an_id_does_not)
+{
+        check_apart("HTTPError: HTTP Error 404: ", "HTTPError: HTTP Error 503: ");
+        check_apart("APIStatusError: Error code: 429 - {}", "APIStatusError: Error code: 500 - {}");
+        check_apart("ClientResponseError: 401, message=''", "ClientResponseError: 403, message=''");
+        check_apart("404 Client Error: None for url", "410 Client Error: None for url");
+        check_apart("502 Server Error: None for url", "599 Server Error: None for url");
+        check_apart("Client error '404 ' for url", "Client error '499 ' for url");
+        check_apart("<HttpError 100 when requesting", "<HttpError 101 when requesting");
+        check_together("404 Client Error: for url: /orders/404", "404 Client Error: for url: /orders/503",
+                       "404 Client Error: for url: /orders/*");
+        check_together("KeyError: 404", "KeyError: 503", "KeyError: *");
+        check_together("order 404 not found", "order 503 not found", "order * not found");
+        check_together("error 600", "error 601", "error *");
+        check_together("error 098", "error 099", "error *");
+}
+
 TEST(a_long_error_is_shortened_between_two_characters_and_marked)
 {
         enum { N = BRIDGE_ERROR_COMPARED_BYTES };
