@@ -99,8 +99,11 @@ static json_t *summary_command(const bridge_fleet *fleet, const char *queue)
         return command;
 }
 
-static json_t *group_json(const bridge_fleet *fleet, const queue_group *group)
+/* An incomplete count is a minimum. A minimum of 0 would look like empty queues, and is omitted. */
+static json_t *group_json(const bridge_fleet *fleet, const queue_group *group, bool is_complete)
 {
+        json_t *messages = is_complete || group->messages > 0 ? json_integer((json_int_t)group->messages)
+                                                              : NULL;
         json_t *queues = json_array();
 
         for (size_t i = 0; i < group->queues_n && i < QUEUES_NAMED; i++) {
@@ -112,14 +115,16 @@ static json_t *group_json(const bridge_fleet *fleet, const queue_group *group)
                                                         (json_int_t)queue->state.messages, "command",
                                                         summary_command(fleet, queue->name)));
         }
-        return json_pack("{s:I, s:I, s:o}", "messages", (json_int_t)group->messages, "queues_count",
-                         (json_int_t)group->queues_n, "queues", queues);
+        return json_pack("{s:b, s:o*, s:I, s:o}", "complete", is_complete, "messages", messages,
+                         "queues_count", (json_int_t)group->queues_n, "queues", queues);
 }
 
 json_t *bridge_watch_find_dead_letters(const bridge_watch *watch, json_t *notes)
 {
         queue_group strict = {0}, others = {0};
         bridge_names strict_routes = {0};
+        bool is_complete = watch->backlog.has_all_dead_letters ||
+                           (watch->stage == BRIDGE_RUNNING && watch->fleet->routes_n == 0);
         bool is_mapped = map_strict_routes(watch->fleet, &strict_routes);
 
         for (size_t i = 0; is_mapped && i < watch->backlog.n; i++) {
@@ -131,5 +136,5 @@ json_t *bridge_watch_find_dead_letters(const bridge_watch *watch, json_t *notes)
         }
         add_strict_notes(&strict, &strict_routes, notes);
         bridge_names_fini(&strict_routes, NULL);
-        return is_mapped ? group_json(watch->fleet, &others) : NULL;
+        return is_mapped ? group_json(watch->fleet, &others, is_complete) : NULL;
 }

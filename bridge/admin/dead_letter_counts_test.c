@@ -15,6 +15,7 @@ typedef struct site {
         bridge_route routes[ROUTES], *in_fleet[ROUTES];
         bridge_backlog_queue queues[ROUTES];
         bridge_fleet fleet;
+        bool is_poll_incomplete;
         json_t *notes, *found; /* owned; of the last find() */
 } site;
 
@@ -41,7 +42,10 @@ static void site_fini(site *s)
 
 static void find(site *s)
 {
-        const bridge_watch watch = {.fleet = &s->fleet, .backlog = {.queues = s->queues, .n = ROUTES}};
+        const bridge_watch watch = {.fleet = &s->fleet,
+                                    .backlog = {.queues = s->queues,
+                                                .n = ROUTES,
+                                                .has_all_dead_letters = !s->is_poll_incomplete}};
 
         site_fini(s);
         s->notes = json_array();
@@ -80,6 +84,22 @@ TEST(the_three_longest_dead_letter_queues_are_named_and_all_are_counted)
         s.queues[5].use = "source";
         find(&s);
         CHECK_INT(total(&s, "messages"), 13);
+        site_fini(&s);
+}
+
+TEST(an_incomplete_count_of_dead_letters_is_marked_and_never_0)
+{
+        site s;
+
+        site_init(&s, (const unsigned[ROUTES]){0});
+        find(&s);
+        CHECK(json_is_true(json_object_get(s.found, "complete")) && json_object_get(s.found, "messages"));
+        s.is_poll_incomplete = true;
+        find(&s);
+        CHECK(json_is_false(json_object_get(s.found, "complete")) && !json_object_get(s.found, "messages"));
+        s.queues[0].state.messages = 1;
+        find(&s);
+        CHECK(json_is_false(json_object_get(s.found, "complete")) && total(&s, "messages") == 1);
         site_fini(&s);
 }
 

@@ -14,8 +14,7 @@ typedef struct ready_count {
         uint64_t messages;
 } ready_count;
 
-/* For a quorum queue without a leader, RabbitMQ reports no messages and no consumers. A queue that a route consumes has a consumer. */
-static bool may_lack_leader(const bridge_broker *broker, const cel_queue_state *state)
+bool bridge_source_may_lack_leader(const bridge_broker *broker, const cel_queue_state *state)
 {
         return broker->is_rabbit && state->messages == 0 && state->consumers == 0;
 }
@@ -25,7 +24,7 @@ static int add_ready_messages(const char *name, void *arg)
         ready_count *count = arg;
         const bridge_backlog_queue *queue = bridge_backlog_find(count->backlog, count->broker, name);
 
-        if (!queue || may_lack_leader(count->broker, &queue->state))
+        if (!queue || bridge_source_may_lack_leader(count->broker, &queue->state))
                 return CEL_ENOTFOUND;
         count->messages += queue->state.messages;
         return 0;

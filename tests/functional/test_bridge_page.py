@@ -82,7 +82,7 @@ def test_the_page_shows_waiting_events_and_old_dead_letters_and_fades_while_the_
     first = start_bridge(config, services=False).ready()
     admin = Admin(first)
     bus.publish(notification(1), notification(2))
-    admin.wait_for('/status', lambda response: response.json()['dead_letters']['messages'] == 10 and response.json()['cpu_seconds'] > 0.5)
+    admin.wait_for('/status', lambda response: response.json()['dead_letters'].get('messages') == 10 and response.json()['cpu_seconds'] > 0.5)
     admin.post('/routes/shop0/pause')
     bus.publish(notification(3), exchange='', key='<b>shop0')
     browser.resize(1280)
@@ -102,6 +102,7 @@ def test_the_page_shows_waiting_events_and_old_dead_letters_and_fades_while_the_
     api.respond = lambda request: 200
     start_bridge(config, services=False).ready()
     shown = browser.wait_for('queue celadon.dead.shop0 has 2 dead letters; for the causes: celadon bridge dead-letters summary CONFIG --route shop0',
+                             '--route shop0 (CONFIG is the configuration file)',
                              '4 dead letters in 2 further queues', '\nready\n')
     assert not re.search(r'-\d+ % CPU', shown) and read_row(browser, 'shop0')['Dead'] == '0'
     assert browser.run('return document.title') == TITLE and opacity() == 1
@@ -112,13 +113,14 @@ def test_the_page_shows_waiting_events_and_old_dead_letters_and_fades_while_the_
 def test_the_page_names_the_cause_of_an_outage(tmp_path, start_bridge, browser):
     bridge = start_bridge(bridge_config('rabbit://guest:guest@127.0.0.1:1/', route('http://127.0.0.1:1/'), admin={'listen': '127.0.0.1:0'}), services=False)
     browser.open(f'{Admin(bridge).address}/')
-    browser.wait_for('not connected to RabbitMQ since 20', '127.0.0.1 port 1: Connection refused', 'no counts')
+    browser.wait_for('not connected to RabbitMQ since 20', '127.0.0.1 port 1: Connection refused', 'no counts',
+                     'the number of dead letters is unknown')
     assert browser.run('return document.title') == f'not ready - {TITLE}'
     browser.screenshot(tmp_path / 'page.png')
 
 
 @pytest.mark.long
-def test_the_page_shows_an_unknown_count_and_names_a_route_with_delayed_messages(tmp_path, api, ask, browser):
+def test_the_page_shows_an_unknown_or_old_count_and_names_a_route_with_delayed_messages(tmp_path, api, ask, browser):
     now = {'name': 'now', 'from': {'http': '/now'}, 'to': {'queue': 'jobs'}}
     later = {'name': 'later', 'from': {'http': '/later'}, 'to': {'queue': 'jobs', 'delay': '1h'}}
     routes = [{'name': queue, 'from': {'queue': queue}, 'to': {'url': api.url}} for queue in ('jobs', 'missing')]
@@ -127,6 +129,10 @@ def test_the_page_shows_an_unknown_count_and_names_a_route_with_delayed_messages
     shown = browser.wait_for('from jobs')
     assert shown.count('Delayed messages wait in the broker') == 1 and shown.index('/later') < shown.index('Delayed messages')
     poll(lambda: [read_row(browser, name)['Waiting'] for name in ('jobs', 'missing', 'now')] == ['0', '?', ''], 'the counts')
+    browser.run('''const parse = Response.prototype.json
+                   Response.prototype.json = async function () { return Object.assign(await parse.call(this), { queues_age_seconds: 24 }) }''')
+    browser.wait_for('The counts of queues are 24.0 s old')
+    assert read_row(browser, 'jobs')['Waiting'].split() == ['0', '24.0', 's', 'old']
 
 
 @pytest.fixture

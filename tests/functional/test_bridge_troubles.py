@@ -183,7 +183,7 @@ def test_the_views_report_the_trouble_and_not_its_healthy_counterpart(open_shop,
 
     trouble.healthy(shop)
     assert read_page(browser, shop) == ['ready', 'good']
-    assert ': ready, since' in shop.top()
+    assert ': ready, started' in shop.top()
     wait_for_doctor(shop, r'\A\Z')
 
     trouble.provoke(shop)
@@ -194,7 +194,7 @@ def test_the_views_report_the_trouble_and_not_its_healthy_counterpart(open_shop,
         headline, colour, warning = read_page(browser, shop)
         browser.screenshot(tmp_path / 'page.png')
         assert (headline, colour) == ('ready, with 1 warning', 'warn') and re.match(trouble.warning, warning)
-        for pattern in ': ready, with 1 warning, since', f'note: {trouble.warning}', trouble.top:
+        for pattern in ': ready, with 1 warning, started', f'note: {trouble.warning}', trouble.top:
             assert re.search(pattern, shop.top())
 
 
@@ -204,7 +204,7 @@ def test_dead_letters_that_are_confirmed_after_a_later_success_cause_no_warning(
     for status in 422, 422, 422, 204:
         shop.bus.publish(json.dumps({'status': status}), exchange='', key='orders')
     poll(lambda: shop.admin.route('orders')['dead'] == 3, 'the dead letters')
-    assert ': ready, since' in shop.top()
+    assert ': ready, started' in shop.top()
 
 
 def test_refused_query_strings_count_as_unrouted_requests_but_the_requests_of_check_do_not(open_shop):

@@ -11,7 +11,7 @@ import pytest
 from parts import Admin, FileBus, bridge_config, poll, program, releases, run_program
 from parts.admin import value
 from parts.cluster import Cluster
-from parts.proxy import AmqpProxy
+from parts.proxy import AmqpProxy, hold
 from parts.rabbitmq import Vhost
 from parts.terminal import Terminal
 
@@ -166,7 +166,8 @@ def test_a_narrow_terminal_lists_the_routes_with_a_backlog_or_an_unknown_count(t
     wait_for_waiting(admin, shop=3)
     command = [program(), 'top', '--admin', admin.address.removeprefix('http://')]
     with Terminal(command, columns=80) as terminal:
-        terminal.wait_for(r'^ROUTE +WAITING +SOURCE\nmissing +\? +missing\nshop +3 +shop\n\n')
+        terminal.wait_for(r'^ROUTE +SOURCE\nmissing +missing\nshop +shop\n\n')
+        terminal.wait_for(r'^shop +paused .* 3$')
     with Terminal(command, columns=100) as terminal:
         terminal.wait_for(r'HELD FOR +WAITING +SOURCE\n(.*\n)*idle +runs .* 0 +idle$')
 
@@ -179,15 +180,35 @@ def test_a_lost_connection_makes_the_count_unknown_and_only_the_status_has_the_c
         config = bridge_config(bus.url(port=proxy.port), hooks, consumer('shop', api.url), admin=ADMIN, http={'listen': '127.0.0.1:0'})
         admin = Admin(start_bridge(config).ready())
         wait_for_waiting(admin, shop=0)
+        admin.wait_for('/status?queues=now', lambda response: response.json()['dead_letters'].get('messages') == 0)
         poll(lambda: (status := status_of(admin))['now'][:19] > status['started_at'][:19], 'the next second')
         before = admin.ask('/status').json()['now'][:19]
     status = admin.wait_for('/status', lambda response: 'not connected to RabbitMQ' in response.text and not response.json()['ready']).json()
     assert 'waiting' not in status['routes'][0]
+    assert status_of(admin)['dead_letters'] == {'complete': False, 'queues_count': 0, 'queues': []}
     sentences = {'reasons': 'inbound routes cannot publish: the broker is not connected', 'notes': 'not connected to RabbitMQ'}
     for member, sentence in sentences.items():
         since, error = re.fullmatch(rf'{sentence} since (\S+)Z: (.*)', status[member][0]).groups()
         assert status['started_at'][:19] <= before <= since <= status['now'][:19] and f'127.0.0.1 port {proxy.port}' in error
         assert admin.ask('/readyz').json()[member][0] == sentence
+
+
+@pytest.mark.long
+def test_a_frozen_dead_letter_queue_has_an_unknown_count(bus, api, start_bridge):
+    declare(bus, 'shop')
+    api.respond = lambda request: 422
+    with AmqpProxy(bus.broker.port) as proxy:
+        admin = Admin(start_bridge(bridge_config(bus.url(port=proxy.port), consumer('shop', api.url), admin=ADMIN)).ready())
+
+        def wait_for_dead_letters(*expected):
+            poll(lambda: ((found := status_of(admin)['dead_letters'])['complete'], found.get('messages')) == expected, f'the count {expected}')
+
+        send(bus, 'shop', 2)
+        wait_for_dead_letters(True, 2)
+        frozen = proxy.at('broker', 'queue.declare-ok', hold, containing=b'celadon.dead.shop')
+        wait_for_dead_letters(False, None)
+        frozen.release()
+        wait_for_dead_letters(True, 2)
 
 
 @pytest.mark.long
@@ -215,6 +236,7 @@ def test_on_three_nodes_a_queue_without_a_leader_has_an_unknown_count(api, start
         expect_all_events()
         victim.kill()
         wait_for_waiting(admin, replicated=EVENTS, paused=None, configured=None)
+        assert 'messages' not in status_of(admin)['dead_letters']
         second.kill()
         for _ in range(5):  # a surviving leader can still report its count
             assert {route.get('waiting') for route in status_of(admin)['routes']} <= {None, EVENTS}
@@ -234,9 +256,9 @@ def test_top_has_one_plain_line_for_all_dead_letters_and_its_command_runs(tmp_pa
     assert 'dead letter' not in top(admin)
     for name, count in zip(names, (1, 1, 2, 1, 1)):
         send(bus, name, count)
-    admin.wait_for('/status', lambda response: response.json()['dead_letters']['messages'] == 6)
-    with Terminal([program(), 'top', '--admin', admin.address.removeprefix('http://')], columns=160) as terminal:
-        command = terminal.wait_for(r'^6 dead letters in 5 queues, 2 in celadon.dead.route3; for the causes: celadon (.*)\n\nROUTE ')[1]
-        assert ': ready, since' in terminal.text() and re.search(rb'\n\x1b\[K6 dead letters[^\x1b]*\n', terminal.raw)
+    admin.wait_for('/status', lambda response: response.json()['dead_letters'].get('messages') == 6)
+    with Terminal([program(), 'top', '--admin', admin.address.removeprefix('http://')], columns=200) as terminal:
+        command = terminal.wait_for(r'^6 dead letters in 5 queues, 2 in celadon.dead.route3; for the causes: celadon (.*) \(CONFIG is .*\n\nROUTE ')[1]
+        assert ': ready, started' in terminal.text() and re.search(rb'\n\x1b\[K6 dead letters[^\x1b]*\n', terminal.raw)
     summary = run_program(*command.replace('CONFIG', str(bridge.config_path)).split())
     assert summary.returncode == 0 and 'route3' in summary.stdout and '422' in summary.stdout
