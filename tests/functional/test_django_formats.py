@@ -33,6 +33,7 @@ def test_the_defaults_are_those_of_the_page():
     queue = options.read_queues('default', {})['default']
     assert (queue.broker_name, queue.concurrency, queue.prefetch, queue.quorum, queue.declare) == ('tasks.default', 4, None, True, True)
     assert (queue.policy.timeout, queue.policy.backoff, queue.policy.needs_delays) == (600, None, True)
+    assert queue.policy.retry_queue
     assert re.findall(r'^\| `([a-z_]+)` \|', PAGE.partition('## Options')[2].partition('###')[0], re.MULTILINE) == list(options.DEFAULTS)
 
 

@@ -97,6 +97,19 @@ async def test_only_a_worker_with_backoff_needs_the_permission_for_delays(bus):
     assert not bus.take(QUEUE, 1)[0].headers
 
 
+@in_a_loop
+async def test_a_worker_with_backoff_waits_for_its_login_and_then_checks_the_permission(bus, caplog):
+    async def start():
+        async with working(bus.url(f'{bus.name}-user', kombu_reconnect_delay=0.05), print, backoff=[3600]):
+            pass
+
+    starting = asyncio.ensure_future(start())
+    await until(lambda: 'ACCESS_REFUSED' in caplog.text or starting.done())
+    bus.add_user(WITHOUT_DELAYS)
+    with pytest.raises(aio.MessagingException, match='needs delayed messages'):
+        await starting
+
+
 @pytest.mark.brokers
 @in_a_loop
 async def test_the_start_of_a_new_pool_with_backoff_publishes_nothing(bus):

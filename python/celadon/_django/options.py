@@ -62,7 +62,7 @@ def _make_policy(options: Mapping[str, Any], has_own_limit: bool) -> Policy:
     """Tasks for Django's own backends expect no retry, so only the user's options add attempts."""
     policy = Policy(
         timeout=options['timeout'],
-        retry_queue=None,
+        retry_queue=True,  # also with one handler, or a crashing task would return forever
         failure_pause=1,
         max_attempts=options['max_attempts'],
         backoff=options['backoff'],

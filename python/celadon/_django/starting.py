@@ -42,6 +42,7 @@ def _make_worker(bus: Any, backend: Any, queue: Queue) -> Worker:
         concurrency=queue.concurrency,
         prefetch=queue.prefetch,
         timeout=policy.timeout,
+        retry_queue=policy.retry_queue,
         max_attempts=policy.max_attempts,
         backoff=policy.backoff,
     )
