@@ -156,7 +156,8 @@ def test_each_queue_has_its_options_and_a_worker_can_serve_fewer_queues(site):
     with site.start('some:imports') as worker:
         assert 'queue shop.imports: concurrency 1, timeout 1500 s, max attempts 1' in worker.wait_for('WORKER-READY')
         assert site.await_notes('describe')[0][0]['queue'] == 'imports'
-        assert site.bus.broker.evaluate(f'[proplists:get_value(prefetch_count, C) || C <- rabbit_amqqueue:consumers_all(<<"{site.bus.name}">>)]') == '[3]'
+        counts = f'lists:sort([proplists:get_value(prefetch_count, C) || C <- rabbit_amqqueue:consumers_all(<<"{site.bus.name}">>)])'
+        assert site.bus.broker.evaluate(counts) == '[1,3]'  # of the retry queue, and of the queue
         assert worker.stop() == 0 and not site.notes('echo')
     with site.start(WORKERS) as worker:
         worker.wait_for('queue shop.default: concurrency 2, timeout 600 s, max attempts 1')
