@@ -187,6 +187,17 @@ def test_a_deleted_and_a_full_destination_lose_nothing_and_delay_no_other_destin
         poll(lambda: numbers.update(int(message.body) for message in bus.empty(name)) or numbers >= waiting[name], f'the messages of {name}', 3 * PATIENCE_S)
 
 
+def test_the_embedded_broker_keeps_the_messages_of_a_deleted_destination(tmp_path):
+    bus = FileBus(tmp_path / 'bus.db')
+    celadon.publish(bus.url(), 'deleted', 'kept', delay=60, declare=True)
+    bus.run('delete', 'deleted')
+    clock = WallClock()
+    clock.jump(120)
+    program = f'import celadon; celadon.publish({bus.url()!r}, "other", 0, declare=True); celadon.publish({bus.url()!r}, "deleted", "new", declare=True)'
+    subprocess.run([*PYTHON, '-c', program], env={**driver_environment(), **clock.environment}, check=True)
+    assert {message.body for message in bus.take('deleted', 2)} == {b'"kept"', b'"new"'}
+
+
 @pytest.mark.long
 def test_the_embedded_broker_keeps_long_delays_without_a_running_program(tmp_path):
     bus, clock = FileBus(tmp_path / 'bus.db'), WallClock()
