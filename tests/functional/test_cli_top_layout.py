@@ -22,7 +22,7 @@ def row(name, **members):
 
 @pytest.fixture
 def status():
-    return {'version': '0.16.0', 'ready': True, 'started_at': '2027-01-04T21:17:09.000Z', 'routes': [row('shop', waiting=300)]}
+    return {'version': '1.2.3', 'ready': True, 'started_at': '2027-01-04T21:17:09.000Z', 'routes': [row('shop', waiting=300)]}
 
 
 @pytest.fixture
