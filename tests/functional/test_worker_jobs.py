@@ -13,7 +13,7 @@ import pytest
 
 import celadon
 from celadon._worker import command_line
-from parts import FileBus, on_both_buses, poll
+from parts import FileBus, on_both_buses, poll, releases
 from parts.example import Example
 from parts.python_service import PYTHON, driver_environment
 from test_delayed_messages import QUEUE, declare, list_delay_objects, working
@@ -203,6 +203,23 @@ async def test_a_handler_that_finishes_its_work_during_a_stop_is_acknowledged(fi
 async def test_stopping_without_a_stop_is_an_ordinary_failure(file_bus):
     async with working(file_bus.url(), lambda event: aio.Message({}, stopping=True).raise_if_stopping(), {}, max_attempts=1) as (_, worker):
         await until(lambda: worker.stats().dead_lettered)
+
+
+@pytest.mark.long
+@pytest.mark.brokers
+@in_a_loop
+async def test_15_stops_make_a_dead_letter_only_before_rabbitmq_4_3(bus):
+    async def is_dead_lettered_at_the_next_start():
+        async with working(bus.url(), work_in_a_coroutine, quorum=True) as (_, worker):
+            await until(lambda: worker._attempts or worker.stats().dead_lettered)
+        return worker.stats().dead_lettered
+
+    await asyncio.to_thread(celadon.publish, bus.url(), QUEUE, 'job', declare=True, quorum=True)
+    for stops in range(15):
+        assert not await is_dead_lettered_at_the_next_start(), stops
+    counts_stops = bus.broker.version != releases.NEWEST
+    assert await is_dead_lettered_at_the_next_start() == counts_stops
+    assert [message.body for message in bus.take('orders.dead' if counts_stops else QUEUE, 1)] == [b'"job"']
 
 
 @pytest.mark.parametrize('kind', [aio.Message, aio.Event])
