@@ -2,6 +2,7 @@
 """What RabbitMQ refuses, through the program `refusal_probe`: what it does is in refusal_probe.c."""
 
 import os
+import re
 import subprocess
 
 from parts import PATIENCE_S, program
@@ -23,11 +24,13 @@ def test_only_the_queues_that_the_broker_refuses_fail(newest_bus):
 
 
 def test_only_the_message_that_is_too_large_fails(newest_bus):
-    """Its refusal closes the channel on which the others are published."""
+    """Its refusal closes the channel on which the others are published. A slow disk can leave the 50 earlier messages without a confirm."""
     newest_bus.bind_queue('q', durable=True)
-    (why, outcomes), _ = probe('large', newest_bus.url())
+    (*_, why, outcomes), _ = probe('large', newest_bus.url())
     assert '17000000 bytes' in why and '16777216' in why
-    assert outcomes.split() == ['CEL_OK=99', 'CEL_ETOOBIG=1']
+    counts = {name: int(count) for name, count in re.findall(r'(\w+)=(\d+)', outcomes)}
+    unconfirmed = counts.pop('CEL_EUNKNOWN', 0)
+    assert unconfirmed <= 50 and counts == {'CEL_OK': 99 - unconfirmed, 'CEL_ETOOBIG': 1}
     assert newest_bus.queue('q').ready == 99
 
 
