@@ -129,7 +129,7 @@ static int find_destination(cel_ctx *ctx, const delay_path *path)
                         ? driver->find_queue(ctx, cel__transport_bus(path->transport), path->destination)
                         : cel_transport_inspect_queue(ctx, path->transport, path->destination, &state);
 
-        if (r == CEL_EACCESS || r == CEL_EBUSY ||
+        if (r == CEL_EACCESS || r == CEL_EBUSY || r == CEL_EAGAIN ||
             (r < 0 && cel__broker_error_is_unavailable(cel_ctx_error_text(ctx, r))))
                 return 0;
         if (r == CEL_ENOTFOUND)

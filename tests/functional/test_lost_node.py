@@ -298,6 +298,26 @@ def test_the_removal_of_a_node_is_logged_as_the_loss_of_its_dead_letters(site, s
     assert [name_of(message) for message in site.bus.empty('celadon.dead.audit')] == ['bad-2']
 
 
+@soak
+@pytest.mark.newest
+def test_delayed_requests_for_a_stopped_nodes_queue_are_accepted_and_arrive_after_its_start(site, ask):
+    for node in site.cluster.nodes:
+        node.set_quick_dead_lettering()
+    _, client = ask(site.url, {'name': 'later', 'from': {'http': '/later'}, 'to': {'queue': 'legacy', 'delay': '1s'}})
+    names = {f'order-{number}' for number in range(40)}
+    site.lose_node('shut_down')
+    for name in names:
+        assert client.send('/later', json.dumps({'id': name}).encode())[0] == 202
+    poll(lambda: site.bus.queue('celadon.delay.1s').ready == 0, 'the end of the delays')
+    site.cluster.mend()
+
+    def have_all_arrived():
+        names.difference_update(map(name_of, site.bus.empty('legacy')))
+        return not names
+
+    poll(have_all_arrived, 'the delayed messages', RECOVERY_S)
+
+
 @contextlib.contextmanager
 def busy(bus, queue):
     lookup = f'amqqueue:get_pid(element(2, rabbit_amqqueue:lookup(rabbit_misc:r(<<"{bus.name}">>, queue, <<"{queue}">>))))'

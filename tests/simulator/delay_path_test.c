@@ -4,6 +4,8 @@
 #include "failing_malloc.h"
 #include "test_site.h"
 
+#include "driver/unavailable.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -156,6 +158,40 @@ WORLD_TEST(a_frozen_destination_delays_no_publish)
         cel_sleep_ms(ctx, SECONDS(2));
         CHECK_INT(count("frozen"), 1);
         CHECK_INT(count("orders"), 1);
+}
+
+/* A worker's health check inspects its queue, so the connection may already know that the destination is unavailable. */
+static void check_unavailable_destinations(cel_ctx *ctx)
+{
+        static const broker_silence faults[] = {BROKER_NODE_STOPPED, BROKER_QUEUE_BUSY, BROKER_NODE_CRASHED};
+
+        declare(ctx, "lost");
+        for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++) {
+                broker_silence_queues(&site.broker, "lost", faults[i]);
+                {
+                        CEL_WITHIN_MS(ctx, SECONDS(30));
+                        CHECK(cel_transport_inspect_queue(ctx, site.bus, "lost", &(cel_queue_state){0}) < 0);
+                }
+                CHECK(cel__transport_is_unavailable(site.bus, "lost"));
+                {
+                        CEL_WITHIN_MS(ctx, 100);
+                        publish(ctx, "lost", SECONDS(1));
+                }
+                broker_silence_queues(&site.broker, NULL, faults[i]);
+                cel_sleep_ms(ctx, DECLARED_MS + SECONDS(1));
+                CHECK_INT(count("lost"), (int64_t)i + 1);
+        }
+}
+
+WORLD_TEST(an_unavailable_destination_delays_no_publish)
+{
+        check_unavailable_destinations(ctx);
+}
+
+WORLD_TEST(an_unavailable_destination_fails_no_publish_with_the_bridges_limited_wait)
+{
+        cel__transport_limit_queue_wait(site.bus, CEL__QUEUE_WAIT_MS);
+        check_unavailable_destinations(ctx);
 }
 
 WORLD_TEST(a_deleted_start_or_first_step_is_declared_again_immediately)

@@ -19,7 +19,7 @@ typedef struct held_frame {
         uint8_t payload[];
 } held_frame;
 
-/* A declaration with `nowait` does not ask the queue for its counts. */
+/* A declaration with `nowait` does not ask the queue for its counts, so only a stopped node affects that declaration. */
 static bool needs_silent_queue(const channel *ch, amqp_method_number_t id, const void *method,
                                char ret_queue[NAME_BYTES])
 {
@@ -27,7 +27,8 @@ static bool needs_silent_queue(const channel *ch, amqp_method_number_t id, const
         const amqp_queue_declare_t *declare = method;
         amqp_bytes_t queue = amqp_empty_bytes;
 
-        if (id == AMQP_QUEUE_DECLARE_METHOD && !declare->nowait)
+        if (id == AMQP_QUEUE_DECLARE_METHOD &&
+            (!declare->nowait || ch->connection->broker->silence == BROKER_NODE_STOPPED))
                 queue = declare->queue;
         else if (id == AMQP_BASIC_CONSUME_METHOD)
                 queue = ((const amqp_basic_consume_t *)method)->queue;
