@@ -172,7 +172,7 @@ async def test_a_stopped_handlers_event_is_requeued_uncommitted_and_uses_no_atte
                 await link.publish(QUEUE, {})
                 await until(lambda: worker._attempts)
             assert (worker.stats().handled, worker.stats().retried, committed) == (0, 0, []), handler
-            assert [message.headers for message in file_bus.take(QUEUE)] == [{}], handler
+            assert [message.headers for message in await asyncio.to_thread(file_bus.take, QUEUE)] == [{}], handler
     assert not caplog.records
 
 
