@@ -154,6 +154,15 @@ def test_the_guides_permissions_suffice(bus):
     assert bus.take(QUEUE, 1)[0].body == b'"delayed"'
 
 
+@pytest.mark.brokers
+def test_another_connections_exclusive_queue_gets_a_delayed_message(bus):
+    with bus.channel() as channel:
+        channel.queue_declare(QUEUE, exclusive=True)
+        celadon.publish(bus.url(), QUEUE, 'delayed', delay=0.1)
+        poll(lambda: channel.queue_declare(QUEUE, passive=True).message_count, 'the delayed message')
+        assert channel.basic_get(QUEUE, no_ack=True).body == b'"delayed"'
+
+
 @pytest.mark.long
 @pytest.mark.brokers
 def test_a_dead_letter_policy_for_all_queues_diverts_no_message(bus):
