@@ -134,14 +134,17 @@ class Backlogs:
 
     DELAY_S, DELAY_QUEUE = 4, 'celadon.park.delay.4s'
 
-    def __init__(self, bus, api, queue_type):
+    def __init__(self, bus, api, queue_type, has_replicas=False):
         self.bus, self._api, self._queue_type, self._expected = bus, api, queue_type, []
+        self._has_replicas = has_replicas
         self.failures = {'rejected': 422, 'delayed': (503, {'Retry-After': str(self.DELAY_S - 1)})}
         api.respond = lambda request: self.failures.get(request.path.split('/')[1], 200)
 
     def config(self, is_paused):
         def own(name, queue=None, **settings):
             binding = {'exchange': 'amq.topic', 'keys': [f'{queue or name}.*'], 'queue': queue or name, 'quorum': self._queue_type == 'quorum'}
+            if self._has_replicas and 'order' in settings:
+                binding['single_active_consumer'] = True
             return {'name': name, 'from': {'binding': binding}, 'to': {'url': f'{self._api.url}/{name}/{{routing_key}}'}, **settings}
 
         routes = [own('waiting', paused=is_paused), own('shared'), own('backlog', 'shared', paused=is_paused), own('rejected'), own('delayed', hold_max='0s'),
@@ -221,7 +224,7 @@ def test_a_file_of_the_embedded_broker_survives_a_change_of_version(tmp_path, ap
 @pytest.mark.parametrize('before, after', [(versions.LAST, 'this'), ('this', versions.LAST)])
 def test_bridges_of_both_versions_share_a_file_of_the_embedded_broker(tmp_path, api, start_bridge, before, after):
     """The first bridge keeps running while the other version joins, leaves and joins again."""
-    backlogs = Backlogs(FileBus(tmp_path / 'bus.db', program_of(after)), api, 'classic')
+    backlogs = Backlogs(FileBus(tmp_path / 'bus.db', program_of(after)), api, 'classic', has_replicas=True)
     first, second = (start_bridge(backlogs.config(is_paused=True), executable=program_of(version)).ready() for version in (before, after))
     backlogs.fill()
     assert second.drain() == 0
