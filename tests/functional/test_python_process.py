@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What a worker does to its process: docs/python/process.md."""
+"""What a worker does to its process: docs/reference/workers.md, "Changes to a Python process"."""
 
 import signal
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The page "Application jobs": backoff, raise_if_stopping() and publish(declare=True)."""
+"""Application jobs: backoff, raise_if_stopping() and publish(declare=True)."""
 
 import asyncio
 import contextlib
@@ -17,12 +17,12 @@ from parts import FileBus, on_both_buses, poll, releases
 from parts.example import Example
 from parts.python_service import PYTHON, driver_environment
 from test_delayed_messages import QUEUE, declare, list_delay_objects, working
-from test_guide_failures import read_blocks
 from test_python_aio import aio, in_a_loop
 from test_python_casts import until
 from test_python_publish import close_transports  # noqa: F401 (a fixture)
 from test_python_worker import raise_in_a_group
 from test_readme import ROOT
+from test_workers import block_below
 
 MEMORY = 'memory://jobs'
 WITHOUT_DELAYS = ['^orders', r'^amq\.default$', '^orders']
@@ -234,7 +234,7 @@ def test_a_unit_test_creates_a_stopping_event(kind):
 def test_the_pages_import_makes_each_row_once_through_deploys_and_a_kill(bus, tmp_path):
     """Each file is a FIFO, so the test decides when a step ends."""
     files = [tmp_path / f'{number}.gpx' for number in range(12)]
-    (tmp_path / 'imports.py').write_text(read_blocks((ROOT / 'docs/python/jobs.md').read_text(), 'python')[0])
+    (tmp_path / 'imports.py').write_text(block_below('Long jobs and deploys', (ROOT / 'docs/reference/workers.md').read_text()))
     with contextlib.closing(sqlite3.connect(tmp_path / 'workouts.db')) as database:
         database.executescript('CREATE TABLE imports (job TEXT PRIMARY KEY, done INTEGER); CREATE TABLE workouts (text TEXT)')
     for file in files:
