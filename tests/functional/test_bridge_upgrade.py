@@ -3,7 +3,6 @@
 
 import json
 import os
-import re
 import subprocess
 
 import amqp
@@ -11,7 +10,6 @@ import pytest
 
 from oracle import notification
 from parts import PATIENCE_S, Admin, FileBus, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route, versions
-from parts.production import ROOT
 from parts.rabbitmq import OWNER, Realm, Vhost
 
 UPGRADES = [(version, 'this') for version in versions.tested_since('0.3')]  # 0.2 has other delay queues
@@ -237,13 +235,12 @@ def test_bridges_of_both_versions_share_a_file_of_the_embedded_broker(tmp_path, 
 
 @pytest.mark.brokers
 @pytest.mark.long
-def test_release_0_6_consumes_a_quorum_pool_with_the_manuals_url_options(bus, api, start_bridge):
-    options = re.search(r'the\s+URL\s+options\s+`(.*?)`', (ROOT / 'docs/operations/older-releases.md').read_text(encoding='utf-8'))[1]
+def test_release_0_6_consumes_a_quorum_pool_with_url_options(bus, api, start_bridge):
     with_quorum = route(api.url)
     with_quorum['from']['notifications']['quorum'] = True
     assert start_bridge(bridge_config(bus.url(), with_quorum)).ready().drain() == 0
     bus.publish(notification(1))
-    url = bus.url(**dict(option.split('=') for option in options.split('&')))
+    url = bus.url(rabbit_quorum_queue='true', rabbit_quorum_delivery_limit='1000000000')
     start_bridge(bridge_config(url, route(api.url)), executable=released_program('0.6')).ready()
     bus.publish(notification(2))
     api.answered.wait_for_each({'id-1', 'id-2'}, lambda request: request.key)

@@ -81,7 +81,7 @@ def test_the_upgrade_steps_include_the_downgrade_and_keep_each_link(tree):
     assert '\n## Downgrades\n' in steps
     anchors = re.compile(r'\]\([^)#]*([^)]*)\)').findall
     assert anchors(steps) == anchors((ROOT / 'docs/operations/upgrading.md').read_text())
-    assert {'docs/operations/older-releases.md', 'CHANGELOG.md'} <= set(pages)
+    assert {'docs/reference/compatibility.md', 'CHANGELOG.md'} <= set(pages)
     assert [page for page in pages if not (ROOT / page).exists()] == []
 
 
