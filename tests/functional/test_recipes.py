@@ -225,7 +225,7 @@ def test_an_event_that_keeps_failing_does_not_stall_the_listeners_route(cloud, a
     api.answered.first(lambda request: request.status == 204)
 
 
-# --- docs/openstack/argo-events.md -------------------------------------------------------------------
+# --- Argo Events, on the same page -------------------------------------------------------------------
 
 class Argo:
     """Event sources, the event bus, and a sensor that makes a workflow of each event."""
@@ -277,7 +277,7 @@ def test_workflows_are_started_by_the_bridge_and_by_the_old_event_sources_again(
     for service in services.values():
         service.begin()
         argo.workflows.get(0)
-    bridge = start_bridge('admin: {listen: "127.0.0.1:0"}\n' + configuration('docs/openstack/argo-events.md', services, api), services=False,
+    bridge = start_bridge('admin: {listen: "127.0.0.1:0"}\n' + configuration('docs/openstack/replace-a-listener.md#Argo Events', services, api), services=False,
                           environment={'CREDENTIALS_DIRECTORY': str(tmp_path)}).ready()
     for service in services.values():
         begun = len(service.sent) + 1  # that one may have been on its way before the bridge was ready

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The ledger of secrets: plant canaries, make ordinary mistakes, and search every output. docs/internals/secrets.md describes the method.
+"""The ledger of secrets: plant canaries, make ordinary mistakes, and search every output. docs/internals/architecture.md describes the method.
 
 A mistyped password can become a host name, so all programs run in a sandbox. Canaries.plant() explains the placeholders of the tables."""
 
