@@ -6,7 +6,7 @@
 #     docker compose logs api
 #
 # The API's log shows the order. The bridge's status page is http://127.0.0.1:9180/.
-# docs/operations/containers.md shows how to deliver to an API on your own machine.
+# docs/operations/running-as-a-service.md shows how to deliver to an API on your own machine.
 services:
   rabbitmq:
     image: rabbitmq:4.3 # RabbitMQ cannot downgrade its data: if you already run 4.4, keep that version

@@ -1,4 +1,4 @@
-# `kubectl apply -k kubernetes/` runs the bridge that bridge.yaml describes. docs/operations/containers.md has the steps before that.
+# `kubectl apply -k kubernetes/` runs the bridge that bridge.yaml describes. docs/operations/running-as-a-service.md has the steps before that.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -71,7 +71,7 @@ static void judge_declaration(const bridge_looking *l, const bridge_queue_use *u
             json_object_get(queue, "arguments") && !bridge_has_single_active_consumer(queue))
                 bridge_find(
                         l->findings, BRIDGE_RISK,
-                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer would break the order; route \"%s\" does not change an existing queue: move to a new queue, as in the manual (operations/moving-a-queue.md)",
+                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer would break the order; route \"%s\" does not change an existing queue: move to a new queue, as in the manual (operations/rabbitmq.md)",
                         use->route->name, use->name, declaration.route);
 }
 

@@ -1,4 +1,4 @@
-# `kubectl apply -k examples/kubernetes-worker/` runs `celadon worker` in your application's image. docs/operations/containers.md has the details.
+# `kubectl apply -k examples/kubernetes-worker/` runs `celadon worker` in your application's image. docs/operations/running-as-a-service.md has the details.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

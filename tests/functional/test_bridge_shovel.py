@@ -12,7 +12,7 @@ from parts import Ledger, RabbitMQ, bridge_config, poll
 from parts.definitions import import_definitions, recipe_definitions
 from parts.rabbitmq import PASSWORD
 
-PAGE = pathlib.Path(__file__).parents[2] / 'docs/operations/permissions.md'
+PAGE = pathlib.Path(__file__).parents[2] / 'docs/operations/rabbitmq.md'
 QUORUM = {'x-queue-type': 'quorum'}
 BURST = 40
 

@@ -14,7 +14,7 @@ from parts.entry import ORDERS
 from parts.rabbitmq import PASSWORD
 
 DEAD = 'celadon.dead.instances'
-DOCUMENT = pathlib.Path(__file__).parents[2] / 'docs' / 'operations/permissions.md'
+DOCUMENT = pathlib.Path(__file__).parents[2] / 'docs' / 'operations/rabbitmq.md'
 
 
 def plain(api, source, **settings):

@@ -8,7 +8,7 @@ import subprocess
 import yaml
 
 from parts import run_program
-from parts.production import CHECKLIST, ROOT
+from parts.production import BROKER_GUIDE, ROOT
 
 EXAMPLE = ROOT / 'examples/production'
 
@@ -18,7 +18,7 @@ def test_the_definitions_are_those_of_the_configuration():
     assert printed.stdout == (EXAMPLE / 'definitions.json').read_text(), printed.stderr
 
 
-def test_the_payments_guide_and_the_checklist_quote_the_files():
+def test_the_payments_guide_and_the_broker_guide_quote_the_files():
     guide, config = (ROOT / 'docs/guides/payments.md').read_text(), yaml.safe_load((EXAMPLE / 'bridge.yaml').read_text())
     blocks = list(map(yaml.safe_load, re.findall(r'```yaml\n(.*?)```', guide, re.DOTALL)))
     assert [route for block in blocks for route in block.pop('routes')] == config['routes'][1:]
@@ -26,9 +26,9 @@ def test_the_payments_guide_and_the_checklist_quote_the_files():
 
     limits = re.findall(r'^\| `(.*\.(?:conf|yaml))` \| `(.*?)`', guide, re.MULTILINE)
     assert len(limits) == 3 and all(setting in (EXAMPLE / name).read_text() for names, setting in limits for name in names.split('`, `'))
-    quotes = re.findall(r'`([\w.-]+)`\s+has\s+`(.*?)`', CHECKLIST.read_text())
+    quotes = re.findall(r'`([\w.-]+)`\s+has\s+`(.*?)`', BROKER_GUIDE.read_text())
     assert quotes and all(setting in (EXAMPLE / name).read_text() for name, setting in quotes)
-    assert re.search('^rabbitmqctl set_policy .*', CHECKLIST.read_text(), re.MULTILINE)[0] in (EXAMPLE / 'create-vhost.sh').read_text()
+    assert re.search('^rabbitmqctl set_policy .*', BROKER_GUIDE.read_text(), re.MULTILINE)[0] in (EXAMPLE / 'create-vhost.sh').read_text()
 
 
 def test_the_procedure_tries_each_strict_route_and_notices_a_wrong_order_key(tmp_path):

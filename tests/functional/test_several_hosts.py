@@ -149,7 +149,7 @@ def test_classic_queues_are_reported_once_if_the_url_has_several_hosts(bus, api,
         assert status == 0 and reported(found['risk'], 'is') == classic and not reported(found['risk'], 'will be')
 
 
-# --- The steps of docs/operations/moving-a-queue.md ---
+# --- "Moving to a quorum queue" in docs/operations/rabbitmq.md ---
 
 
 def await_empty(bus, old):

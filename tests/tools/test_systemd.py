@@ -10,7 +10,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 UNIT = ROOT / 'systemd/celadon-bridge@.service.in'
-DOCUMENT = ROOT / 'docs/operations/systemd.md'
+DOCUMENT = ROOT / 'docs/operations/running-as-a-service.md'
 EXPOSURE_MAX = 2  # of 10, in systemd's own reckoning
 
 pytestmark = pytest.mark.skipif(not shutil.which('systemd-analyze'), reason='no systemd-analyze here')

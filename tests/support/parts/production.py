@@ -21,13 +21,13 @@ from .entry import entry_config
 from .rabbitmq import PASSWORD
 
 ROOT = pathlib.Path(__file__).parents[3]
-CHECKLIST = ROOT / 'docs/operations/production-checklist.md'
+BROKER_GUIDE = ROOT / 'docs/operations/rabbitmq.md'
 
 
 def policy_commands(vhost):
-    """The arguments of each `rabbitmqctl set_policy` in the checklist, for this virtual host."""
-    commands = re.findall(r'^rabbitmqctl (set_policy -p )\S+(.*)', CHECKLIST.read_text(encoding='utf-8'), re.MULTILINE)
-    assert commands, f'{CHECKLIST} has no policy'
+    """The arguments of each `rabbitmqctl set_policy` that the checklist links, for this virtual host."""
+    commands = re.findall(r'^rabbitmqctl (set_policy -p )\S+(.*)', BROKER_GUIDE.read_text(encoding='utf-8'), re.MULTILINE)
+    assert commands, f'{BROKER_GUIDE} has no policy'
     return [shlex.split(head + vhost + tail) for head, tail in commands]
 
 
