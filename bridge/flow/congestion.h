@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The congestion window, which finds a rate limit that has no Retry-After: see "Congestion window" in docs/internals/retry-internals.md.
+ * The congestion window, which finds a rate limit that has no Retry-After: see "Congestion window" in docs/reference/retry-rules.md.
  *
  * The window limits the requests in flight. A success adds 1. A rate-limit status subtracts 1 while retries often succeed; otherwise the
  * failures are the events' own. So the window closes only when more than half of the requests are throttled. A closed window spaces the requests.

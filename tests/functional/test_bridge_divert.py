@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`divert`, with the routes and the procedure of docs/guides/diverting-an-account.md."""
+"""`divert`, with the routes and the procedure of "Diverting an account" in docs/guides/payments.md."""
 
 import json
 import time

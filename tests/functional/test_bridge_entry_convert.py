@@ -239,7 +239,7 @@ def test_explain_shows_the_messages_of_a_split_request():
 
 def test_the_recipe_accepts_senders_with_a_token_or_a_password_and_their_retries_keep_the_ids(bus, ask, tmp_path):
     """The bodies are excerpts in the senders' formats."""
-    page = (pathlib.Path(__file__).parents[2] / 'docs/reference/webhook-senders.md').read_text(encoding='utf-8')
+    page = (pathlib.Path(__file__).parents[2] / 'docs/guides/webhook-inbox.md').read_text(encoding='utf-8')
     block = re.search(r'^## Senders with a token.*?^```yaml\n(.*?)^```$', page, re.MULTILINE | re.DOTALL)[1]
     (tmp_path / 'secret').write_text('hush')
     routes = yaml.safe_load(re.sub('/etc/celadon/[a-z]+', str(tmp_path / 'secret'), block))['routes']

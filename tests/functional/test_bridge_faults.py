@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""API servers that misbehave: each fault has the outcome that docs/reference/status-codes.md says, nothing is lost, and the bridge lives."""
+"""API servers that misbehave: each fault has the outcome that docs/reference/retry-rules.md says, nothing is lost, and the bridge lives."""
 
 import contextlib
 from collections import namedtuple

@@ -271,8 +271,8 @@ SLACK = (b'token=xyzz0WbapA4vBCDEFasx0q6G&team_id=T1DC2JH3J&team_domain=testteam
 @pytest.mark.long
 def test_the_recipe_takes_webhooks_as_other_senders_sign_them(bus, ask, place):
     """By the rules of their manuals, at the time of Slack's example."""
-    page = pathlib.Path(__file__).parents[2] / 'docs/reference/webhook-senders.md'
-    block = re.findall(r'^```yaml\n(.*?)^```$', page.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[0]
+    page = pathlib.Path(__file__).parents[2] / 'docs/guides/webhook-inbox.md'
+    block = re.search(r'^## Senders with a signature.*?^```yaml\n(.*?)^```$', page.read_text(encoding='utf-8'), re.MULTILINE | re.DOTALL)[1]
     secrets = {'shopify': 'hush', 'slack': SLACK_SECRET, 'gitlab': SECRETS['standard'], 'meta': 'hush'}
     routes = yaml.safe_load(re.sub('file:/etc/celadon/([a-z]+)', lambda found: place(found[1], secrets.get(found[1], '')), block))['routes']
     clock = WallClock()

@@ -18,6 +18,7 @@ from parts.waiting import PATIENCE_S, poll
 
 pytestmark = pytest.mark.long
 
+INBOX = 'docs/guides/webhook-inbox.md#An inbox in production'
 SECRET = f'whsec_{"c2VjcmV0" * 4}'
 
 
@@ -50,7 +51,7 @@ def test_a_service_behind_the_inbox_verifies_webhooks_with_the_libraries_of_thei
     for sender in ('github', 'stripe', 'standard'):
         (tmp_path / sender).write_text(SECRET)
     port, clock, count = process.free_port(), WallClock(), 5
-    config = documented_config('docs/guides/webhook-inbox.md', bus.url(), f'http://127.0.0.1:{port}').replace('/etc/celadon', str(tmp_path))
+    config = documented_config(INBOX, bus.url(), f'http://127.0.0.1:{port}').replace('/etc/celadon', str(tmp_path))
     clock.jump(-outage_s)
     bridge = start_bridge(config, services=False, environment=clock.environment).ready()
     inbox = 'http://' + re.search(r'listen: "([^"]+)', config)[1]

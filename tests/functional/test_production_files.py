@@ -20,7 +20,7 @@ def test_the_definitions_are_those_of_the_configuration():
 
 def test_the_payments_guide_and_the_broker_guide_quote_the_files():
     guide, config = (ROOT / 'docs/guides/payments.md').read_text(), yaml.safe_load((EXAMPLE / 'bridge.yaml').read_text())
-    blocks = list(map(yaml.safe_load, re.findall(r'```yaml\n(.*?)```', guide, re.DOTALL)))
+    blocks = list(map(yaml.safe_load, re.findall(r'```yaml\n(.*?)```', guide.partition('## Diverting an account')[0], re.DOTALL)))
     assert [route for block in blocks for route in block.pop('routes')] == config['routes'][1:]
     assert all(block.items() <= config.items() for block in blocks)
 

@@ -392,7 +392,7 @@ def test_no_webhook_is_refused_while_one_bridge_after_the_other_restarts(bus, ap
     for name in ('github', 'stripe', 'standard'):
         (tmp_path / name).write_text(f'whsec_{"c2VjcmV0" * 4}\n')
     secret = (tmp_path / 'github').read_bytes().strip()
-    configs = [documented_config(INBOX, bus.url(), api.url).replace('/etc/celadon', str(tmp_path)) for _ in range(2)]
+    configs = [documented_config(f'{INBOX}#An inbox in production', bus.url(), api.url).replace('/etc/celadon', str(tmp_path)) for _ in range(2)]
     bridges = [start_bridge(config, services=False).ready() for config in configs]
     send = start_nginx(*(int(re.search(r'listen: "127.0.0.1:(\d+)', config)[1]) for config in configs))
 

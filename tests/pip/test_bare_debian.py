@@ -61,7 +61,7 @@ def test_the_quick_start_and_the_worker_of_the_readme_run_after_one_pip_install(
 
 def test_a_second_stage_needs_only_the_packages_that_the_line_of_the_manual_lists(debian, broker):
     install_in_venv(debian, SDIST)
-    line, = re.findall(r'^ldd .*', (ROOT / 'docs/reference/python-installers.md').read_text(), re.MULTILINE)
+    line, = re.findall(r'^ldd .*', (ROOT / 'docs/getting-started/installation.md').read_text(), re.MULTILINE)
     packages = ' '.join(debian.run(line).split())
     second = Debian()
     subprocess.run(['cp', '--archive', debian.home / '.venv', second.home], check=True)

@@ -220,7 +220,7 @@ def test_a_moved_account_loses_no_payment(deployment):
 
 def test_a_frozen_account_is_diverted_and_a_forgotten_second_route_pages(deployment):
     def wait_for_line(pattern):
-        poll(lambda: re.search(pattern, deployment.run(*steps('Starting a diversion', 'guides/diverting-an-account.md')), re.MULTILINE), pattern)
+        poll(lambda: re.search(pattern, deployment.run(*steps('Starting a diversion', GUIDE)), re.MULTILINE), pattern)
 
     def memory(field):
         return max(int(host.run(f'grep {field} /proc/$(systemctl show --property=MainPID --value {UNIT})/status').split()[1]) for host in deployment.bridges)

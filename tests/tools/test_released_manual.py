@@ -53,7 +53,9 @@ def test_metrics_keep_their_types_and_labels():
 
 def test_commands_keep_their_exit_statuses_and_short_flags():
     def find(text):
-        return [(command, item) for command, section in sections(text) for item in re.findall(r'\*\*\d+\*\*|`-\w, --[a-z-]+', section)]
+        for command, section in sections(text):
+            flags, _, statuses = section.partition('Exit status:')
+            yield from ((command, item) for item in re.findall(r'`-\w, --[a-z-]+', flags) + re.findall(r'[*`](\d+)[*`]', statuses))
 
     assert not lost(find, 'docs/reference/commands-and-flags.md')
 

@@ -75,7 +75,7 @@ def test_the_schema_and_the_bridge_accept_every_default(validator):
 def manual_examples():
     for block in blocks():
         page, language, note, text = block.values
-        is_for_command_line = page == 'docs/reference/command-line.md' and 'routes:' not in text
+        is_for_command_line = page == 'docs/reference/commands-and-flags.md' and 'routes:' not in text
         if language == 'yaml' and not note and not is_for_command_line:
             yield pytest.param(text, id=block.id)
 

@@ -498,7 +498,7 @@ def guide(tree):
                                         '#define CEL_ERRORS(X) X(EODD, -1, "odd")\n')
     tree.write('lib/low/way_test.c', 'TEST(a_way_is_short)\n{\n}\n')
     tree.write('tests/functional/test_way.py', 'def test_way():\n    pass\n')
-    tree.write('docs/reference/status-codes.md', ANSWERS)
+    tree.write('docs/reference/retry-rules.md', ANSWERS)
     tree.write('tests/README.md', PROOF)
     tree.write('docs/internals/architecture.md', '`verdict/`, `verdict/*.def`, `verdicts.def`, `lib/low/lost.[ch]`, `/readyz`, `to.context`\n')
     tree.write('docs/reference/log-messages.md', '`WAY-LOST`\n')
@@ -542,7 +542,7 @@ def test_docs_accepts_excerpts_and_output_as_they_are(guide):
     ('docs/c-library/oslo-messaging-equivalents.md', OSLO.replace(':test_way', ':test_road'), 'oslo-messaging-equivalents.md:1: there is no test test_road in test_way'),
     ('docs/reference/rabbitmq-connection.md', 'ssl\n', 'rabbitmq-connection.md: option ssl of lib/driver/options.c is not in it'),
     ('lib/driver/options.c', '', 'options.c: no option is found in it'),
-    ('docs/reference/status-codes.md', ANSWERS.replace('| OK | done', '| RETRY | done'), 'status-codes.md: the table "| Status | Verdict | Meaning |" is not that of'),
+    ('docs/reference/retry-rules.md', ANSWERS.replace('| OK | done', '| RETRY | done'), 'retry-rules.md: the table "| Status | Verdict | Meaning |" is not that of'),
     ('lib/low/way.c', 'cel_warn(NULL, "WAY-FOUND", "");\n', 'way.c: docs/reference/log-messages.md does not list the log id WAY-FOUND'),
     *(('docs/internals/architecture.md', f'`{path}`', f'architecture.md:1: there is no {path}') for path in ('route/verdicts.def', 'lost.c', 'route/')),
     ('tests/README.md', '', 'tests/README.md: no test is found in it'),

@@ -19,7 +19,7 @@ from .bridge import documented_config
 from .waiting import PATIENCE_S, poll
 
 PAGE = 'docs/guides/payments.md'
-TEXT, DIVERT_TEXT = ((pathlib.Path(__file__).parents[3] / page).read_text(encoding='utf-8') for page in (PAGE, 'docs/guides/diverting-an-account.md'))
+TEXT, DIVERT_TEXT = (pathlib.Path(__file__).parents[3] / PAGE).read_text(encoding='utf-8').split('## Diverting an account')
 DIVERT = yaml.safe_load(re.search(r'`(divert: \{.*?\})`', DIVERT_TEXT)[1])['divert']
 (FROZEN, DIVERT_QUEUE), = DIVERT.items()
 SMALL_ACCOUNTS = [f'shop{number}' for number in range(100)]
@@ -40,7 +40,7 @@ def big_route(api_url):
 
 
 def recipe(url, api_url):
-    """The page's first route, and the route of the diverted account. Only the addresses differ from the pages."""
+    """The page's first route, and the route of the diverted account. Only the addresses differ from the page."""
     config = yaml.safe_load(documented_config(PAGE, url, api_url))
     config['routes'].append(_first_route(DIVERT_TEXT, api_url))
     config['admin'] = {'listen': '127.0.0.1:0'}
