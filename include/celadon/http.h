@@ -74,7 +74,8 @@ typedef struct cel_http_header {
 typedef struct cel_http_failure {
         bool maybe_sent; /* some of it may have reached the server */
         bool stale; /* a connection kept from an earlier request broke before a byte of the response came */
-        int status; /* of a response that did not come whole; 0: not even its status did */
+        bool may_be_whole; /* the response has no stated length, and only the connection's clean end is missing */
+        int status;        /* of a response that did not come whole; 0: not even its status did */
         int proxy_status; /* what a proxy has answered to CONNECT instead of making the connection; 0: nothing */
 } cel_http_failure;
 

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """An API behind https: what its certificate does not prove is not sent there, and the events are kept."""
 
+import http.server
+import ssl
 import subprocess
+import threading
 
 import pytest
 
 from oracle import notification
-from parts import Api, Certificates, bridge_config, program, route, run_program
+from parts import Api, Certificates, bridge_config, poll, program, route, run_program
 
 DEAD = 'celadon.dead.instances'
 
@@ -109,3 +112,24 @@ def test_ssl_cert_file_is_not_trusted_for_an_api_or_an_issuer_and_the_error_has_
     assert remedy in check()
     assert remedy in check(auth={'oauth2': {'token_url': api.https_url, 'client_id': 'bridge', 'client_secret': 'env:SSL_CERT_FILE'}})
     assert f'{api.https_url} is reachable' in check(tls={'ca_file': '{env:SSL_CERT_FILE}'})
+
+
+def test_a_batch_is_sent_once_to_a_server_that_ends_each_response_without_close_notify(bus, start_bridge, tmp_path):
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(self.rfile.read(int(self.headers['Content-Length'])))
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b'stored')
+
+    bodies, certificates, tls = [], Certificates(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*certificates.server('localhost'))
+    with http.server.HTTPServer(('127.0.0.1', 0), Handler) as server:
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        url = f'https://localhost:{server.server_port}'
+        bridge = start_bridge(bridge_config(bus.url(), route(url, to={'url': url, 'ca_file': certificates.ca}, batch={'count': 2}))).ready()
+        bus.publish(notification(1))
+        poll(lambda: bodies and bus.queue('celadon')[:2] == (0, 0), 'the acknowledgement')
+        assert bridge.drain() == 0
+    assert not bridge.lines('BRIDGE-ROUTE-FAILING') and not any(queue.ready for queue in bus.queues().values())
