@@ -95,12 +95,29 @@ CASE(a_persistent_message_for_a_missing_queue_fails_unless_it_is_a_reply)
                 {{.routing_key = missing, .exchange = "", .delivery_mode = 2}, CEL_EUNROUTABLE},
                 {{.routing_key = missing, .correlation_id = "1", .reply_to = "me"}, CEL_EUNROUTABLE},
                 {{.routing_key = missing, .delivery_mode = 1}, 0},
-                {{.routing_key = missing, .correlation_id = "1"}, 0},
+                {{.routing_key = missing, .correlation_id = "1"}, CEL_EUNROUTABLE},
                 {{.routing_key = "amq.gen-gone"}, 0},
         };
 
         for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
                 EXPECT_CODE(cel_publish(s->ctx, s->bus, &cases[i].message, 0), cases[i].result);
+}
+
+CASE(the_reply_to_a_caller_that_has_left_is_not_an_error)
+{
+        const cel_message request = {.routing_key = declare_queue(s, (cel_queue){0}),
+                                     .reply_to = suite_name("left"),
+                                     .body = "m",
+                                     .body_bytes = 1};
+        cel_message reply = {.routing_key = request.reply_to, .correlation_id = "1"};
+        cel_consumer *consumer = consume(s, request.routing_key, 1);
+
+        EXPECT_CODE(cel_publish(s->ctx, s->bus, &request, 0), 0);
+        settle(receive(s, consumer, "m"), CEL_SETTLE_ACK);
+        EXPECT_CODE(cel_publish(s->ctx, s->bus, &reply, 0), 0);
+        reply.correlation_id = NULL;
+        EXPECT_CODE(cel_publish(s->ctx, s->bus, &reply, 0), CEL_EUNROUTABLE);
+        stop(s, consumer);
 }
 
 CASE(a_message_is_persistent_unless_its_publisher_makes_it_transient)
