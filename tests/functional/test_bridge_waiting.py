@@ -278,3 +278,9 @@ def test_top_has_one_plain_line_for_all_dead_letters_and_its_command_runs(tmp_pa
     assert re.search(r'^COUNT +OLDEST +NEWEST +ERROR\n +2 .* HTTP 422: ', summary.stdout, re.MULTILINE)
     of_all_routes = run_program('bridge', 'dead-letters', 'summary', bridge.config_path).stdout
     assert re.search(r'^COUNT +OLDEST +NEWEST +ROUTE +ERROR\n +2 .* route3 +HTTP 422: ', of_all_routes, re.MULTILINE)
+
+
+def test_a_route_that_serves_rpc_has_no_count(bus, start_bridge):
+    served = {'name': 'calls', 'from': {'rpc': {'topic': 'compute', 'server': 'one'}}, 'to': {'url': 'http://127.0.0.1:1/{method}'}}
+    admin = Admin(start_bridge(bridge_config(bus.url(), served, admin=ADMIN)).ready())
+    assert not {'waiting', 'waiting_is_minimum', 'source_queues'} & set(routes_of(admin)['calls'])
