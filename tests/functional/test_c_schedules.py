@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from parts import PATIENCE_S, process, program
+from parts import PATIENCE_S, on_both_buses, process, program
 from parts.waiting import Feed, poll
 
 PROBE = pathlib.Path(program()).parent / 'tests/schedule_probe'
@@ -86,7 +86,7 @@ def first_slot_of(replica):
 
 @pytest.mark.long
 @pytest.mark.sanitized
-@pytest.mark.on_both_buses
+@on_both_buses
 def test_a_standby_continues_after_a_kill_without_a_gap(start):
     first = start(consumes=True, destination='jobs:digest')
     event = first.events(1)[0]
