@@ -130,6 +130,7 @@ static void poll_broker(cel_ctx *ctx, bridge_broker *broker, void *arg)
                 if (!url)
                         continue;
                 list_queue(queues, fleet, url, route->from.queue);
+                list_queue(queues, fleet, url, route->from.clock_queue);
                 list_queue(queues, fleet, url, route->dead_letter_queue);
                 list_queue(queues, fleet, url, route->dead_letter_copy);
                 list_queue(queues, fleet, url, route->from.response_queue);

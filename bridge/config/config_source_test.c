@@ -69,8 +69,8 @@ TEST(a_route_can_bind_a_queue_of_its_own)
 TEST(a_route_has_one_source)
 {
         check_refused("from: {}", NULL,
-                      "f:5:9: \"from\" has no source; specify \"notifications\", \"queue\", \"binding\" or "
-                      "\"rpc\"\n");
+                      "f:5:9: \"from\" has no source; specify \"notifications\", \"queue\", \"binding\", "
+                      "\"rpc\" or \"schedule\"\n");
         check_refused(
                 "from: {queue: q, notifications: {}}", NULL,
                 "f:5:17: \"from\" has \"notifications\" and \"queue\", but a route has one source; add a "

@@ -311,7 +311,7 @@ TEST(a_missing_key_is_reported_where_it_should_be)
                                                        "f:3:5: missing required key \"from\" in a route\n"
                                                        "f:3:5: missing required key \"to\" in a route\n"},
                 {TRANSPORT "routes:\n- name: a\n  from: {}\n  to: {method: PUT}\n",
-                 "f:4:9: \"from\" has no source; specify \"notifications\", \"queue\", \"binding\" or \"rpc\"\n"
+                 "f:4:9: \"from\" has no source; specify \"notifications\", \"queue\", \"binding\", \"rpc\" or \"schedule\"\n"
                  "f:5:7: missing required key \"url\" in \"to\"\n"},
         };
 

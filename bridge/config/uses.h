@@ -34,6 +34,7 @@ typedef struct bridge_queue_use {
         int64_t hold_ms;   /* and may hold one for so long, */
         bool ordered;      /* and keeps an order */
         bool filled;       /* inbound requests or an API's responses become messages in it */
+        bool clock;        /* it holds the state of a schedule, and also counts as filled */
         bool diverted;     /* it is a divert queue */
         bool paused;       /* its route has `paused: true`, and opens no consumer */
         bool held;         /* it holds what nobody is to take at once: dead letters, parked events */

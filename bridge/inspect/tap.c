@@ -49,7 +49,7 @@ int bridge_address_of(const bridge_route_config *route, const char *asked, const
                 snprintf(why, why_bytes, "the route serves RPC calls; use `celadon call`");
                 return CEL_EINVAL;
         }
-        if (kind->is_foreign) {
+        if (!bridge_kinds[route->from.kind]->each_binding) {
                 *ret_address = address_at("", route->from.queue);
                 return 0;
         }

@@ -265,3 +265,44 @@
 - name: a reload has waited briefly for a secret
   firing: []
   series: {config_newer_waits: 0x25 1x5}
+
+- name: a standby takes over a schedule, and a slot is late for ten minutes
+  firing: []
+  series:
+    schedule_active{route="r"}: 1x25 0x5
+    schedule_active{route="r",instance="b"}: 0x28 1x2
+    schedule_overdue_seconds{route="r",instance="b"}: 0x28 600x2
+    celadon_worker_schedule_active{schedule="s"}: 1x25 stale
+    celadon_worker_schedule_active{schedule="s",instance="b"}: 0x28 1x2
+    celadon_worker_schedule_overdue_seconds{schedule="s",instance="b"}: 0x28 600x2
+- name: a schedule is active in no bridge, although another schedule is
+  firing: [CeladonScheduleInactive]
+  series:
+    schedule_active{route="r"}: 1x20 0x10
+    schedule_active{route="r",instance="b"}: 0x30
+    schedule_active{route="other"}: 1x30
+- name: a schedule has just been paused
+  firing: []
+  series:
+    schedule_active{route="r"}: 1x10 0x20
+    paused{route="r"}: 0x10 1x20
+    schedule_overdue_seconds{route="other"}: 0x10 0+60x20
+    paused{route="other"}: 0x10 1x20
+- name: a slot of a route is overdue
+  firing: [CeladonScheduleOverdue]
+  series:
+    schedule_active{route="r"}: 1x30
+    schedule_overdue_seconds{route="r"}: 0x10 0+60x20
+- name: a worker is only a standby, and no worker is active
+  firing: [CeladonWorkerScheduleInactive]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 0x30
+- name: the only worker of a schedule has vanished
+  firing: [CeladonWorkerScheduleInactive]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x10 stale
+- name: a slot of a worker is overdue
+  firing: [CeladonWorkerScheduleOverdue]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x30
+    celadon_worker_schedule_overdue_seconds{schedule="s"}: 0x10 0+60x20

@@ -19,7 +19,7 @@ from strict_incidents import HEALTHY, INCIDENTS, MINUTE, sample
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 ALERTS = ROOT / 'monitoring/alerts.yaml'
-RULES = {rule['alert']: rule for rule in yaml.safe_load(ALERTS.read_text())['groups'][0]['rules'] if 'alert' in rule}
+RULES = {rule['alert']: rule for group in yaml.safe_load(ALERTS.read_text())['groups'] for rule in group['rules'] if 'alert' in rule}
 DASHBOARD = json.loads((ROOT / 'monitoring/dashboard.json').read_text())
 
 
@@ -38,7 +38,7 @@ def test_each_alert_fires_for_its_fault_and_for_nothing_else(tmp_path):
     def series(name):
         metric, _, labels = name.rstrip('}').partition('{')
         labels = ','.join(filter(None, ['job="celadon"', '' if 'instance=' in labels else 'instance="a"', labels]))
-        return f'{metric if metric.startswith(("up", "process_")) else "celadon_bridge_" + metric}{{{labels}}}'
+        return f'{metric if metric.startswith(("up", "process_", "celadon_")) else "celadon_bridge_" + metric}{{{labels}}}'
 
     tests = [{'name': case['name'], 'interval': '1m',
               'input_series': [{'series': series(name), 'values': values} for name, values in case['series'].items()],
@@ -134,8 +134,10 @@ def test_every_query_runs_in_a_prometheus_that_scrapes_a_bridge(tmp_path, api, a
     api.respond = lambda request: 422 if request.key == 'id-0' else 200
     strict = {'name': 'strict', 'from': {'binding': {'exchange': 'shop', 'queue': 'strict', 'declare_exchange': True}}, 'to': {'url': api.url},
               'order': 'queue', 'strict': True, 'delivery_limit': 'none'}
-    bridge, client = ask(bus.url(), ORDERS, route(api.url), down, waiting, strict, admin={'listen': '127.0.0.1:0'})
+    yearly = {'name': 'yearly', 'from': {'schedule': '@yearly'}, 'to': {'url': api.url}}
+    bridge, client = ask(bus.url(), ORDERS, route(api.url), down, waiting, strict, yearly, admin={'listen': '127.0.0.1:0'})
     admin = Admin(bridge.ready())
+    bridge.wait_log('SCHEDULE-ACTIVE')
 
     with prometheus(tmp_path, admin.address.removeprefix('http://')) as query:
         def matches(alert):

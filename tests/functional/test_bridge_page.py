@@ -474,3 +474,11 @@ def test_those_who_need_attention_come_first_among_many(tmp_path, start_bridge, 
     assert 'customer-020' not in browser.wait_for('all: 10', 'customer-010', 'customer-019')
     assert browser.complaints() == []
     assert bridge.drain() == 0
+
+
+def test_a_schedule_shows_its_next_slot_and_whether_it_is_active_here(api, start_bridge, browser, tmp_path):
+    leap_day = {'name': 'leap', 'from': {'schedule': '0 0 29 2 *'}, 'to': {'url': api.url}}
+    config = bridge_config(FileBus(tmp_path / 'bus.db').url(), leap_day, admin={'listen': '127.0.0.1:0'})
+    start_bridge(config).wait_log('SCHEDULE-ACTIVE')
+    browser.open(f'{Admin(start_bridge(config).ready()).address}/')
+    browser.wait_for('0 0 29 2 * (not active here)', '-02-29T00:00:00Z')
