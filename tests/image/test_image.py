@@ -168,6 +168,12 @@ def test_other_commands_run_too_and_have_jq_and_character_sets(podman):
     assert '["5 €",42]' in said
 
 
+def test_a_schedule_finds_its_time_zone(podman):
+    config = 'transport: "memory://"\nroutes:\n  - {name: a, from: {schedule: "0 8 * * *", timezone: Asia/Kolkata}, to: {url: "http://h/"}}\n'
+    files = Mounted(bridge_yaml=config)
+    assert 'T08:00:00+05:30' in podman.run(f'--volume={files.path}:/etc/celadon:ro', 'celadon', 'bridge', 'explain', '/etc/celadon/bridge.yaml')
+
+
 def test_the_image_is_small_and_says_what_it_is(podman):
     assert ARCHIVE.stat().st_size < MEGABYTES_MAX * 1e6
     image = podman.image()
