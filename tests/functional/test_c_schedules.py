@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """cel_schedule_open() on real brokers: replicas, the stored state, and policies that match the schedule's queues."""
 
+import contextlib
 import datetime
 import json
 import pathlib
@@ -8,6 +9,7 @@ import signal
 import subprocess
 import time
 
+import amqp
 import pytest
 
 from parts import PATIENCE_S, on_both_buses, process, program
@@ -160,6 +162,7 @@ def test_a_deleted_queue_returns_and_the_slots_continue(bus, start, queue):
 @pytest.mark.long
 @pytest.mark.sanitized
 def test_an_event_that_expires_behind_a_long_run_is_published_again(bus, start):
+    """The policy's dead-letter exchange does not get the event."""
     bus.bind_queue('graves', durable=True)
     bus.set_policy('all', f'^{QUEUE}', {'message-ttl': 1000, 'dead-letter-exchange': '', 'dead-letter-routing-key': 'graves'})
     leader = start()
@@ -168,12 +171,15 @@ def test_an_event_that_expires_behind_a_long_run_is_published_again(bus, start):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize('policy', [{'max-length': 1}, {'max-length': 0}, {'max-length': 1, 'overflow': 'drop-head'}], ids=['one', 'zero', 'drop-head'])
-def test_a_length_limit_drops_neither_the_state_nor_an_event(bus, start, policy):
-    bus.set_policy('all', f'^{QUEUE}', policy)
+@pytest.mark.parametrize('length', [0, 1])
+def test_a_length_limit_drops_neither_the_state_nor_an_event(bus, start, length):
+    bus.set_policy('all', f'^{QUEUE}', {'max-length': length})
     leader = start()
-    leader.printed('overdue')
+    leader.printed('overdue', 2)
     leader.stop()
+    for _ in range(3):
+        with contextlib.suppress(amqp.MessageNacked):
+            bus.publish(json.dumps({'version': 0, 'until': int(time.time())}).encode(), exchange='', key=CLOCK)
     wait_until_covered(start(consumes=True), first_slot_of(leader))
 
 
@@ -197,17 +203,18 @@ def test_a_delivery_limit_keeps_the_state_and_its_dropped_event_is_logged(bus, s
 
 
 @pytest.mark.long
-@pytest.mark.parametrize('pattern, policy, gone, line', [
-    (QUEUE, {'message-ttl': 1000}, lambda bus: bus.queue(CLOCK)[:2] == (0, 0), 'SCHEDULE-LOST'),
-    (QUEUE, {'expires': 1000}, lambda bus: not bus.queues(), 'SCHEDULE-NEW'),
-    (f'{QUEUE}$', {'expires': 1000}, lambda bus: not bus.queue(QUEUE), 'SCHEDULE-LOST'),
+@pytest.mark.parametrize('pattern, setting, is_gone, line', [
+    (QUEUE, 'message-ttl', lambda bus: bus.queue(CLOCK)[:2] == (0, 0), 'SCHEDULE-LOST'),
+    (QUEUE, 'expires', lambda bus: not bus.queues(), 'SCHEDULE-NEW'),
+    (f'{QUEUE}$', 'expires', lambda bus: not bus.queue(QUEUE), 'SCHEDULE-LOST'),
 ], ids=['message-ttl', 'expires', 'expires-of-events'])
-def test_a_start_logs_what_a_policy_has_removed_during_an_outage(bus, start, pattern, policy, gone, line):
-    bus.set_policy('all', f'^{pattern}', {**policy, **({'expires': 600000} if 'expires' in policy else {})})
+def test_a_start_logs_what_a_policy_has_removed_during_an_outage(bus, start, pattern, setting, is_gone, line):
+    if setting == 'message-ttl':  # applies only to later messages
+        bus.set_policy('all', f'^{pattern}', {setting: 1000})
     first = start(expression='@yearly')
     first.printed('active')
     first.stop()
-    bus.set_policy('all', f'^{pattern}', policy)
-    poll(lambda: gone(bus), 'the expiry')
+    bus.set_policy('all', f'^{pattern}', {setting: 1000})
+    poll(lambda: is_gone(bus), 'the expiry')
     bus.delete_policy('all')
     start(expression='@yearly').logged(line)

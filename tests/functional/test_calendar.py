@@ -100,6 +100,7 @@ def next_slots(lines, folder):
     return [int(slot) for slot in done.stdout.split()]
 
 
+@pytest.mark.long
 def test_slots_agree_with_a_walk_through_each_minute(rng, zone_folder):
     names = *ODD_ZONES, *rng.sample(zone_names(), 15)
     expected = dict(question for name in names for question in make_questions(rng, name))
