@@ -21,6 +21,11 @@ enum {
 
 /* --- Links ------------------------------------------------------------------------------------ */
 
+static size_t count_consumed_queues(const bridge_route_config *route)
+{
+        return bridge_source_count_queues(&route->from) + (route->from.clock_queue != NULL);
+}
+
 static void link_free(cel_ctx *ctx, bridge_link *link)
 {
         if (link->transport)
@@ -48,7 +53,7 @@ static int add_link(cel_ctx *ctx, bridge_broker *broker, bridge_link **ret_link)
 static int join_link(cel_ctx *ctx, bridge_broker *broker, const bridge_route_config *route,
                      cel_transport **ret_transport)
 {
-        size_t queues_n = bridge_source_count_queues(&route->from);
+        size_t queues_n = count_consumed_queues(route);
         bridge_link *link = broker->links;
         int r = 0;
 
@@ -89,7 +94,7 @@ void bridge_broker_part(cel_ctx *ctx, bridge_broker *broker, cel_transport *tran
                         cel_transport_forget_queue(
                                 transport, &(cel_queue){.name = route->dead_letter_copy, .durable = true});
         }
-        link->queues_n -= bridge_source_count_queues(&route->from);
+        link->queues_n -= count_consumed_queues(route);
         if (link->queues_n > 0 || link == broker->links)
                 return;
         *at = link->next;
