@@ -235,7 +235,8 @@ def test_the_probes_and_metrics_follow_the_worker(application, file_bus):
 
         def metrics():
             families = text_string_to_metric_families(get(worker, '/metrics')[1])
-            return {(sample.name.removeprefix('celadon_worker_'), *sample.labels.values()): sample.value for family in families for sample in family.samples}
+            return {(sample.name.removeprefix('celadon_worker_'), *sample.labels.values()): sample.value for family in families for sample in family.samples
+                    if 'oldest_attempt' not in sample.name}
 
         poll(lambda: metrics() == {('ready',): 1, ('stalled', queue): 0, ('handled_total', queue): 2, ('retried_total', queue): 0,
                                    ('dead_lettered_total', queue): 1}, 'the counters')

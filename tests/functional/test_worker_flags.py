@@ -142,7 +142,7 @@ MISTAKES = {
     **{f'jobs:handle --queue q --{flag}={value}': f'--{flag} is "{value}", expected ' for flag, values in {
         'concurrency': ['0', '-1', '2.5', '65536', '٤'], 'max-attempts': ['0', 'none'], 'failure-pause': ['11', '-1', '1m', ''],
         'timeout': ['0', '0.0001', '25h', 'inf', 'nan', '1,5', '1.2.3', '10min', 'm'], 'http': ['8000', ':8000', 'host:65536', '::1:80'],
-        'log-level': ['loud'], 'around': ['transaction']}.items() for value in values},
+        'max-memory': ['500', '0M', '1.5G'], 'log-level': ['loud'], 'around': ['transaction']}.items() for value in values},
     'jobs:handle rabbit://user:very-secret@host/ --queue q': '"rabbit://***"',
     'rabbit://user:very-secret@host/ --queue q': 'write shop.jobs:handle',
     'jobs:handle user:very-secret@host --queue q': '"***"',

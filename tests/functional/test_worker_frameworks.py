@@ -138,9 +138,9 @@ PUSHED = '''
     shop.app.app_context().push()'''
 
 
-@pytest.mark.parametrize('target', ['shop:handle', 'pushed:handle', 'pushed:handle_async'])
+@pytest.mark.parametrize('target', ['shop:handle', 'pushed:handle', 'pushed:handle_async', 'shop:handle --processes'])
 def test_flask_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, cursor, target):  # noqa: F811
-    worker = check_ledger(Application(tmp_path, bus.url(), shop=FLASK % server, pushed=PUSHED), bus, cursor, target)
+    worker = check_ledger(Application(tmp_path, bus.url(), shop=FLASK % server, pushed=PUSHED), bus, cursor, *target.split())
     assert re.search('isolated frameworks: .*Flask', worker.wait_for('WORKER-STARTING')) and not worker.count('WORKER-NO-FLASK-APP')
     check_each_line_appears_once(worker)
 
@@ -288,12 +288,35 @@ def django_application(folder, url, server):  # noqa: F811
     return application
 
 
-@pytest.mark.parametrize('arguments', ['shop:catch_duplicate --around shop:atomic', 'shop:handle_async'])
+@pytest.mark.parametrize('arguments', ['shop:catch_duplicate --around shop:atomic', 'shop:handle_async',
+                                       'shop:catch_duplicate --around shop:atomic --processes'])
 def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, cursor, arguments):  # noqa: F811
     worker = check_ledger(django_application(tmp_path, bus.url(), server), bus, cursor, *arguments.split())
     assert re.search('isolated frameworks: .*Django', worker.wait_for('WORKER-STARTING'))
     assert worker.count(f'closed the cache of {4 * ROUND - 1}') and not worker.count('shared cache')
     check_each_line_appears_once(worker)
+
+
+def test_a_timeout_in_a_query_of_psycopg2_kills_the_child_and_rolls_its_transaction_back(tmp_path, server, cursor):  # noqa: F811
+    """psycopg2 runs no signal handler during a query."""
+    bus = FileBus(tmp_path / 'bus.db')
+    application = django_application(tmp_path, bus.url(), server)
+    (tmp_path / 'late.py').write_text(textwrap.dedent('''
+        from celadon._worker import children
+        from shop import Booking, atomic, connection, logging
+        children.GRACE_S = 0.2
+
+        def handle(event):
+            Booking.objects.create(number=event.payload, attempt=event.attempt)
+            if event.attempt == 1:
+                connection.cursor().execute('SELECT pg_advisory_xact_lock(1)')'''))
+    cursor.execute(f'{NEW_TABLE}; SELECT pg_advisory_lock(1)')
+    with application.start('late:handle', '--queue', 'orders', '--processes', '--around', 'late:atomic', '--timeout', '1') as worker:
+        publish(bus, [1])
+        assert 'after its timeout of 1 s' in worker.wait_for('WORKER-RETRY')
+        cursor.execute('SELECT pg_advisory_unlock(1)')
+        poll(lambda: cursor.execute('SELECT attempt FROM booking') or cursor.rowcount, 'the retry')
+    assert cursor.fetchall() != [(1,)]
 
 
 @pytest.mark.parametrize('target', ['shop:catch_duplicate', 'shop:catch_failed_read'])
@@ -454,6 +477,10 @@ SENTRY = '''
         barrier.wait()
         fail(event)
 
+    def handle_in_child(event):
+        begin(event)
+        fail(event)
+
     async def handle_async(event):
         begin(event)
         await asyncio.to_thread(barrier.wait)
@@ -466,11 +493,11 @@ SENTRY = '''
         yield [bus.worker(reject, queue=queue) for queue in ('orders', '100% mails')]'''
 
 
-@pytest.mark.parametrize('target', ['shop:handle', 'shop:handle_async'])
+@pytest.mark.parametrize('target', ['shop:handle', 'shop:handle_async', 'shop:handle_in_child --processes'])
 def test_each_report_to_sentry_has_only_its_own_user_tags_and_trace(tmp_path, sentry, target):  # noqa: F811
     (dsn, documents), bus = sentry, FileBus(tmp_path / 'bus.db')
     application = Application(tmp_path, bus.url(), shop=SENTRY)
-    with application.start(target, '--queue', 'orders', '--max-attempts', '1', SENTRY_DSN=dsn, no_proxy='127.0.0.1') as worker:
+    with application.start(*target.split(), '--queue', 'orders', '--max-attempts', '1', SENTRY_DSN=dsn, no_proxy='127.0.0.1') as worker:
         publish(bus, range(8))
         poll(lambda: worker.count('NOTIFICATION-DEAD-LETTER') == 8, 'eight dead letters')
         assert worker.stop() == 0 and not worker.count('WORKER-SENTRY-SILENT')

@@ -4,7 +4,6 @@ import json
 import re
 import shutil
 import textwrap
-import urllib.request
 from pathlib import Path
 
 import pytest
@@ -144,7 +143,4 @@ def site(tmp_path, broker, postgres, setup):
     return Site(tmp_path, broker.vhost(), postgres, setup)
 
 
-def read_metrics(worker):
-    """The samples by their names and labels, without the common prefix."""
-    with urllib.request.urlopen(f'http://127.0.0.1:{worker.http_port()}/metrics', timeout=PATIENCE_S) as response:
-        return {name: float(value) for name, value in re.findall(r'(?m)^celadon_worker_(\S+) (\S+)$', response.read().decode())}
+read_metrics = WorkerProcess.read_metrics

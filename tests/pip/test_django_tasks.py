@@ -56,7 +56,7 @@ def test_each_queue_has_its_options_and_a_worker_can_serve_fewer_queues(site):
         assert site.bus.broker.evaluate(counts) == '[1,3]'  # of the retry queue, and of the queue
         assert worker.stop() == 0 and not site.notes('echo')
     with site.start(WORKERS) as worker:
-        worker.wait_for('queue shop.default: concurrency 2, timeout 600 s, max attempts 1')
+        worker.wait_for('queue shop.default: concurrency 2, timeout 1740 s, max attempts 1')
         site.await_notes('echo')
     with site.bus.channel() as channel:  # the broker refuses another type
         channel.queue_declare('shop.imports', durable=True, auto_delete=False)
@@ -245,8 +245,9 @@ def test_signals_are_sent_and_a_faulty_receiver_changes_nothing(site):
     assert len(site.notes('echo')) == 1 and site.take_bodies(DEAD) == site.take_bodies(QUEUE) == []
 
 
-def test_a_stop_requeues_a_long_task_and_a_timeout_fails_it(site):
-    site.configure({'default': {}, 'short': {'timeout': 0.5}})
+@pytest.mark.parametrize('processes', [None, False])
+def test_a_stop_requeues_a_long_task_and_a_timeout_fails_it(site, processes):
+    site.configure({'default': {}, 'short': {'timeout': 0.5}}, {'processes': processes})
     site.extend_tasks(RECEIVERS)
     (site.folder / 'hold').touch()
     site.python('''
@@ -265,6 +266,7 @@ def test_a_stop_requeues_a_long_task_and_a_timeout_fails_it(site):
 
 
 def test_a_message_imports_nothing_and_runs_only_a_task(site):
+    site.configure(options={'concurrency': 1})  # so that one process has the lazy module
     (site.folder / 'unimported.py').write_text('from jobs.tasks import note, echo\nnote("imported")')
     site.extend_tasks('@task\ndef prepare(): add_lazy_module("lazy_module"); note("prepared")\n')  # after the start, which may read all modules
     names = ['unimported.echo', 'lazy_module.echo', 'jobs.tasks.note', 'jobs.tasks.lazy_object', 'jobs.tasks.echo.func', 'echo', '']
@@ -421,7 +423,7 @@ def test_django_5_without_django_tasks_is_told_what_to_install(make_environment,
 # --- Outages, and the ledger
 
 @only_on('6.1')
-@pytest.mark.parametrize('timeout, wait_s_max', [(1, 600), (600, 1)])
+@pytest.mark.parametrize('timeout, wait_s_max', [(4, 600), (600, 1)])
 def test_a_task_that_waits_long_for_the_database_is_published_again(site, timeout, wait_s_max):
     site.configure(options={'timeout': timeout, 'concurrency': 1})
     site.extend_tasks(f'from celadon._django import database\ndatabase.WAIT_S_MAX = {wait_s_max}')

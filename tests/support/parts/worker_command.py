@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 import textwrap
+import urllib.request
 
 from .bridge import program
 from .example import Example
@@ -14,6 +15,10 @@ from .waiting import PATIENCE_S
 
 
 class WorkerProcess(Example):
+    @property
+    def pid(self):
+        return self._process.pid
+
     def wait_for(self, text, start=0):
         return self.log.first(lambda line: text in line, start, what=text)
 
@@ -22,6 +27,11 @@ class WorkerProcess(Example):
 
     def http_port(self):
         return int(re.search(r'port (\d+)', self.wait_for('WORKER-HTTP'))[1])
+
+    def read_metrics(self):
+        """The samples by their names and labels, without the common prefix."""
+        with urllib.request.urlopen(f'http://127.0.0.1:{self.http_port()}/metrics', timeout=PATIENCE_S) as response:
+            return {name: float(value) for name, value in re.findall(r'(?m)^celadon_worker_(\S+) (\S+)$', response.read().decode())}
 
 
 class Application:
