@@ -162,9 +162,12 @@ class Program:
         return process.cpu_us(self.pid)
 
     def list_processes(self) -> list[int]:
-        """The ids of the process and its children, such as jq or Celery's pool."""
-        children = ' '.join(path.read_text(encoding='ascii') for path in Path(f'/proc/{self.pid}/task').glob('*/children'))
-        return [self.pid, *map(int, children.split())]
+        """The ids of the process and its descendants, such as jq or Celery's pool."""
+        found = [self.pid]
+        for pid in found:
+            for path in Path(f'/proc/{pid}/task').glob('*/children'):
+                found += map(int, path.read_text(encoding='ascii').split())
+        return found
 
     def total_cpu_us(self) -> float:
         return float(sum(map(process.cpu_us, self.list_processes())))

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The benchmark's only application."""
+"""The application of bench/django-tasks."""
