@@ -46,3 +46,13 @@ PyObject *worker_state_read(PyObject *module, PyObject *capsule)
                                      PyBool_FromLong(state->is_stalled))
                      : NULL;
 }
+
+PyObject *worker_state_read_schedule(PyObject *module, PyObject *capsule)
+{
+        worker_state *state = PyCapsule_GetPointer(capsule, WORKER_STATE);
+
+        return state ? Py_BuildValue("(iLK)", (int)state->schedule_is_active,
+                                     atomic_load(&state->schedule_overdue_s),
+                                     atomic_load(&state->skipped_slots))
+                     : NULL;
+}

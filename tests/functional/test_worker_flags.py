@@ -78,7 +78,7 @@ def test_the_help_the_man_page_and_the_completion_list_the_commands_for_workers(
         assert f'.B {name}\n'.replace('-', r'\-') in (tmp_path / 'celadon.1').read_text()
         assert run_program('complete', name[:3]).stdout.startswith(f'{name}\t')
     assert r'\-\-max\-attempts' in (tmp_path / 'celadon-worker.1').read_text()
-    assert run_program('complete', 'worker', 'jobs:handle', '--max').stdout.startswith('--max-attempts\t')
+    assert run_program('complete', 'worker', 'jobs:handle', '--max-a').stdout.startswith('--max-attempts\t')
     assert run_program('complete', 'dead-letters', 'pu').stdout.startswith('purge\t')
     assert run_program('replay', '--help').stdout == run_program('bridge', 'replay', '--help').stdout
     assert run_program('help', '--all').stdout.count('usage: celadon bridge replay') == 1
@@ -138,11 +138,20 @@ MISTAKES = {
     'jobs:handle --queue q --serializer jobs:it': '--serializer needs --pool',
     'jobs:handle --pool p --no-declare': '--no-declare needs --queue',
     'jobs:handle --pool p --exchange x --keys a': '--keys needs --queue',
+    'jobs:handle --pool p --schedule @daily': '--schedule needs --queue',
+    'jobs:handle --queue q --timezone UTC': '--timezone needs --schedule',
+    'jobs:handle --queue q --catch-up 1': '--catch-up needs --schedule',
+    'jobs:handle --queue q --schedule every 5m': 'quote wildcards and spaces',
+    'jobs:handle --queue q --schedule "5/15 * * * *"': '"5/15"',
+    'jobs:handle --queue q --schedule @daily --timezone Berlin': '"Berlin"',
+    'jobs:handle --queue q.clock --schedule @daily': '.clock',
+    **{f'jobs:handle --queue q --schedule @daily {flag}': 'exclude each other'
+       for flag in ('--concurrency 2', '--prefetch 4', '--no-quorum', '--exchange x --keys a')},
     'jobs:handle --queue q --prefetch 3': '--prefetch must be at least --concurrency, which is 4',
     **{f'jobs:handle --queue q --{flag}={value}': f'--{flag} is "{value}", expected ' for flag, values in {
         'concurrency': ['0', '-1', '2.5', '65536', '٤'], 'max-attempts': ['0', 'none'], 'failure-pause': ['11', '-1', '1m', ''],
         'timeout': ['0', '0.0001', '25h', 'inf', 'nan', '1,5', '1.2.3', '10min', 'm'], 'http': ['8000', ':8000', 'host:65536', '::1:80'],
-        'max-memory': ['500', '0M', '1.5G'], 'log-level': ['loud'], 'around': ['transaction']}.items() for value in values},
+        'max-memory': ['500', '0M', '1.5G'], 'log-level': ['loud'], 'catch-up': ['0', '1001'], 'around': ['transaction']}.items() for value in values},
     'jobs:handle rabbit://user:very-secret@host/ --queue q': '"rabbit://***"',
     'rabbit://user:very-secret@host/ --queue q': 'write shop.jobs:handle',
     'jobs:handle user:very-secret@host --queue q': '"***"',
