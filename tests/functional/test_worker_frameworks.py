@@ -244,7 +244,7 @@ DJANGO = '''
 
     def handle(event):
         if cache.user:
-            logging.error('shared cache')
+            logging.error('shared cache of %s', cache.user)
         cache.user = event.payload
         Booking.objects.create(number=event.payload, attempt=event.attempt)
         time.sleep(0.02)
@@ -293,7 +293,8 @@ def django_application(folder, url, server):  # noqa: F811
 def test_django_stores_each_order_and_no_failed_attempt(bus, tmp_path, server, cursor, arguments):  # noqa: F811
     worker = check_ledger(django_application(tmp_path, bus.url(), server), bus, cursor, *arguments.split())
     assert re.search('isolated frameworks: .*Django', worker.wait_for('WORKER-STARTING'))
-    assert worker.count(f'closed the cache of {4 * ROUND - 1}') and not worker.count('shared cache')
+    own = worker.count('shared cache of the import') if '--processes' in arguments else 0  # each child has its own copy
+    assert worker.count(f'closed the cache of {4 * ROUND - 1}') and worker.count('shared cache') == own
     check_each_line_appears_once(worker)
 
 
