@@ -178,7 +178,7 @@ def test_a_length_limit_drops_neither_the_state_nor_an_event(bus, start, length)
     leader.printed('overdue', 2)
     leader.stop()
     for _ in range(3):
-        with contextlib.suppress(amqp.MessageNacked):
+        with contextlib.suppress(amqp.exceptions.MessageNacked):
             bus.publish(json.dumps({'version': 0, 'until': int(time.time())}).encode(), exchange='', key=CLOCK)
     wait_until_covered(start(consumes=True), first_slot_of(leader))
 

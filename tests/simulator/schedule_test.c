@@ -322,11 +322,22 @@ static void shift_wall_clock(cel_ctx *ctx)
 }
 
 /* As a policy's message-ttl, which applies to both queues. */
-static void expire_waiting_events(cel_ctx *ctx)
+static void inject_with_ttl(cel_ctx *ctx, fault *inject)
 {
         CHECK(sql_script(&site.broker.vhost.store.db, "UPDATE queues SET ttl_ms = 15000") >= 0);
-        slow_down_jobs(ctx);
+        cel_sleep_ms(ctx, SECONDS(2 * PERIOD_S));
+        inject(ctx);
         CHECK(sql_script(&site.broker.vhost.store.db, "UPDATE queues SET ttl_ms = -1") >= 0);
+}
+
+static void expire_waiting_events(cel_ctx *ctx)
+{
+        inject_with_ttl(ctx, slow_down_jobs);
+}
+
+static void expire_frozen_state(cel_ctx *ctx)
+{
+        inject_with_ttl(ctx, freeze_publisher);
 }
 
 /* --- The ledger ------------------------------------------------------------------------------- */
@@ -419,6 +430,11 @@ TEST(a_message_ttl_loses_no_waiting_event)
 {
         CHECK_INT(run_ledger((fault *const[]){expire_waiting_events, NULL}), 0);
         CHECK(ledger.waiting_max <= 2);
+}
+
+TEST(a_standby_covers_the_slots_of_a_frozen_replica_whose_state_expires)
+{
+        CHECK(run_ledger((fault *const[]){expire_frozen_state, NULL}) > 0);
 }
 
 TEST(no_mix_of_faults_loses_a_slot)
