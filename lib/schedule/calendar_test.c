@@ -20,18 +20,18 @@ static int64_t utc(const char *text)
         return timegm(&date);
 }
 
-static cel__calendar parsed(const char *expression, const char *timezone)
+static cel__calendar parsed(const char *expression, const char *zone)
 {
         cel__calendar calendar;
 
-        CHECK_INT(cel__calendar_parse(expression, timezone, &calendar, NULL, 0), 0);
+        CHECK_INT(cel__calendar_parse(expression, zone, &calendar, NULL, 0), 0);
         return calendar;
 }
 
 /* `expected` has the next slots, each followed by a space. */
-static void check_slots(const char *expression, const char *timezone, const char *after, const char *expected)
+static void check_slots(const char *expression, const char *zone, const char *after, const char *expected)
 {
-        cel__calendar calendar = parsed(expression, timezone);
+        cel__calendar calendar = parsed(expression, zone);
         char slots[512] = "", slot[CEL__SLOT_TEXT_BYTES];
 
         for (int64_t t = utc(after); strlen(slots) < strlen(expected);) {
