@@ -1,7 +1,7 @@
 # What Sphinx needs to know; `make docs` runs it. Pages look as they do without a network: nothing is loaded from elsewhere.
 project = 'Celadon'
 extensions = ['myst_parser']
-include_patterns = ['index.md', 'docs/*.md', 'docs/*/*.md', 'bench/README.md', 'tests/README.md', 'tools/README.md', 'SECURITY.md', 'CONTRIBUTING.md',
+include_patterns = ['index.md', 'docs/*.md', 'docs/*/*.md', 'bench/README.md', 'tests/README.md', 'SECURITY.md', 'CONTRIBUTING.md',
                     'CHANGELOG.md', 'docs/c-library/reference/*.md']
 smartquotes = False  # it would print --all with a dash
 highlight_language = 'none'

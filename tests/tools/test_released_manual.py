@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """docs/reference/compatibility.md: the interfaces in the last release's manual and alert rules still exist. Other tests compare today's pages with the code."""
 import ast
+import json
 import re
 import subprocess
 import textwrap
@@ -9,6 +10,7 @@ import pytest
 
 from deliberate_changes import REFUSED, REMOVED, without_removed
 from parts import versions
+from parts.bridge import run_program
 from test_snippets import BLOCK, ROOT, check_yaml
 
 COMMIT = versions.COMMITS[versions.LAST]
@@ -52,12 +54,23 @@ def test_metrics_keep_their_types_and_labels():
 
 
 def test_commands_keep_their_exit_statuses_and_short_flags():
-    def find(text):
-        for command, section in sections(text):
-            flags, _, statuses = section.partition('Exit status:')
-            yield from ((command, item) for item in re.findall(r'`-\w, --[a-z-]+', flags) + re.findall(r'[*`](\d+)[*`]', statuses))
+    """Also their names and long flags. Today's page omits repeated flags and statuses, so ask the program."""
+    def offered(group):
+        for command in group['verbs']:
+            flags = [f'--{flag["name"]}' for flag in command['flags']] + [f'-{flag["letter"]}, --{flag["name"]}' for flag in command['flags'] if 'letter' in flag]
+            items = ['', *flags, *command['exit_statuses']]
+            yield from ((heading, item) for heading in (f'celadon {command["name"]}', 'Shared flags') for item in items)
+            yield from offered(command)
+            yield from ((f'celadon {command["name"]}', item) for _, item in offered(command) if not command['runs'])
 
-    assert not lost(find, 'docs/reference/commands-and-flags.md')
+    released = set()
+    for heading, section in sections(released_text('docs/reference/commands-and-flags.md')):
+        if heading.startswith(('celadon ', 'Shared flags')):
+            flags, _, statuses = section.partition('Exit status:')
+            listed = re.findall(r'^\| `-.*?`|^(?:\[Shared flags\]|`--[a-z-]+`[,.]).*', flags, re.MULTILINE)
+            items = re.findall('--[a-z-]+', ' '.join(listed)) + re.findall(r'`(-\w, --[a-z-]+)', flags) + re.findall(r'[*`](\d+)[*`]', statuses)
+            released |= {(heading, item) for item in ('', *items)}
+    assert released and not without_removed(released - set(offered(json.loads(run_program('help', '--json').stdout))))
 
 
 def test_python_functions_keep_their_parameters():
