@@ -29,18 +29,18 @@ void schedule_free(schedule *s)
 
 schedule *schedule_new(PyObject *options)
 {
-        const char *expression, *timezone, *destination;
+        const char *expression, *zone, *destination;
         unsigned catch_up;
 
-        if (!PyArg_Parse(options, "(szIs)", &expression, &timezone, &catch_up, &destination))
+        if (!PyArg_Parse(options, "(szIs)", &expression, &zone, &catch_up, &destination))
                 return NULL;
         schedule *s = malloc(sizeof(*s));
         if (s) {
                 *s = (schedule){.expression = strdup(expression),
                                 .destination = strdup(destination),
-                                .timezone = timezone ? strdup(timezone) : NULL,
+                                .timezone = zone ? strdup(zone) : NULL,
                                 .catch_up = catch_up};
-                if (s->expression && s->destination && (s->timezone || !timezone))
+                if (s->expression && s->destination && (s->timezone || !zone))
                         return s;
         }
         schedule_free(s);

@@ -142,8 +142,9 @@ def test_a_run_neither_overlaps_nor_repeats_while_its_replica_stops(site):
     if not isinstance(site.bus, FileBus):
         site.environment['CELADON_URL'] = site.bus.url(rabbit_qos_prefetch_count=50)
     (site.folder / 'hold').touch()
-    with site.replica() as first, site.replica() as second:
+    with site.replica() as first, site.replica('--http', '127.0.0.1:0') as second:
         held, = site.await_notes('begun')
+        poll(lambda: second.read_metrics()['ready'], 'a ready standby')
         first.send_signal(signal.SIGTERM)
         second.wait_for('SCHEDULE-ACTIVE')
         poll(lambda: time.time() > held['slot_s'] + 3.3, 'three further slots')
