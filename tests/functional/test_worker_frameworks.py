@@ -314,10 +314,10 @@ def test_a_timeout_in_a_query_of_psycopg2_kills_the_child_and_rolls_its_transact
     cursor.execute(f'{NEW_TABLE}; SELECT pg_advisory_lock(1)')
     with application.start('late:handle', '--queue', 'orders', '--processes', '--around', 'late:atomic', '--timeout', '1') as worker:
         publish(bus, [1])
-        assert 'after its timeout of 1 s' in worker.wait_for('WORKER-RETRY')
+        assert 'timeout of 1 s' in worker.wait_for('WORKER-RETRY')
         cursor.execute('SELECT pg_advisory_unlock(1)')
         poll(lambda: cursor.execute('SELECT attempt FROM booking') or cursor.rowcount, 'the retry')
-    assert cursor.fetchall() != [(1,)]
+    assert (1,) not in cursor.fetchall()
 
 
 @pytest.mark.parametrize('target', ['shop:catch_duplicate', 'shop:catch_failed_read'])

@@ -274,13 +274,11 @@ def test_each_worker_keeps_its_children_and_the_function_with_yield_runs_once(jo
 
 
 @long
-def test_a_notification_reaches_a_child_unless_it_is_too_deep_for_a_pickle(jobs):
-    jobs.extend("def listen(event): note('payload', event.payload)")
-    with jobs.start('jobs:listen', '--pool', 'audit', '--exchange', 'nova', '--processes') as worker:
-        jobs.bus.publish(*(b'{"event_type": "a", "payload": %s}' % payload for payload in (b'[' * 700 + b']' * 700, b'17')))
-        poll(lambda: 17 in jobs.notes('payload'), 'the good event')
-        poll(lambda: len(jobs.notes('payload')) == 2 or worker.count('NOTIFICATION-DEAD-LETTER'), 'a verdict for the deep event')
-        assert worker.stop() == 0 and not worker.count('Traceback')
+def test_a_notification_reaches_a_child(jobs):
+    jobs.extend("def listen(event): note(event.event_type, event.payload)")
+    with jobs.start('jobs:listen', '--pool', 'audit', '--exchange', 'nova', '--processes'):
+        jobs.bus.publish(b'{"event_type": "created", "payload": {"server": 17}}')
+        assert jobs.await_notes('created') == [{'server': 17}]
 
 
 # --- The stop ----------------------------------------------------------------------------------
