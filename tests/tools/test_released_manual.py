@@ -57,11 +57,10 @@ def test_commands_keep_their_exit_statuses_and_short_flags():
     """Also their names and long flags. Today's page omits repeated flags and statuses, so ask the program."""
     def offered(group):
         for command in group['verbs']:
-            flags = [f'--{flag["name"]}' for flag in command['flags']] + [f'-{flag["letter"]}, --{flag["name"]}' for flag in command['flags'] if 'letter' in flag]
-            items = ['', *flags, *command['exit_statuses']]
+            items = ['', *command['exit_statuses'], *(f'--{flag["name"]}' for flag in command['flags'])]
+            items += [f'-{flag["letter"]}, --{flag["name"]}' for flag in command['flags'] if 'letter' in flag]
             yield from ((heading, item) for heading in (f'celadon {command["name"]}', 'Shared flags') for item in items)
             yield from offered(command)
-            yield from ((f'celadon {command["name"]}', item) for _, item in offered(command) if not command['runs'])
 
     released = set()
     for heading, section in sections(released_text('docs/reference/commands-and-flags.md')):
