@@ -4,6 +4,7 @@
 
 #include <celadon/schedule.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static cel__calendar parsed(const char *expression)
@@ -63,40 +64,85 @@ TEST(an_interval_has_one_unit)
         CHECK_INT(parsed("every 24h").interval_s, 86400);
 }
 
+TEST(pasted_text_reads_like_clean_text)
+{
+        cel__calendar zoned;
+
+        CHECK_STR(parsed("0\u00a08\u202f*\u3000* \t*\r\n").description, "0 8 * * *");
+        CHECK_INT(parsed(" Every\u00a0 5m\n").interval_s, 300);
+        CHECK_INT(parsed("\t@DAILY ").sets[CRON_HOUR], 1);
+        CHECK_INT(cel__calendar_parse("@daily", " Europe/Berlin\u00a0", &zoned, NULL, 0), 0);
+        CHECK_STR(zoned.description, "@daily Europe/Berlin");
+        free(zoned.zone);
+        check_refused((cel_schedule_options){"@daily", .timezone = "UTC\u200b"},
+                      "character 4 of the time zone is U+200B");
+}
+
+TEST(a_stored_description_gives_its_calendar)
+{
+        static const char *const descriptions[] = {"every 5m", "@daily", "0 8 * * mon", "@daily UTC",
+                                                   "0 8 * * mon Europe/Berlin"};
+        cel__calendar c;
+
+        for (size_t i = 0; i < sizeof(descriptions) / sizeof(descriptions[0]); i++) {
+                CHECK_INT(cel__calendar_parse_description(descriptions[i], &c), 0);
+                CHECK_STR(c.description, descriptions[i]);
+                CHECK_INT(c.zone != NULL, strchr(descriptions[i], '/') != NULL);
+                free(c.zone);
+        }
+        CHECK_INT(cel__calendar_parse_description("@later", &c), CEL_EINVAL);
+        CHECK_INT(cel__calendar_parse_description("@daily Nowhere", &c), CEL_EINVAL);
+}
+
 TEST(a_refused_expression_names_its_cause)
 {
-        static const char *const rows[][2] = {{NULL, "but has 0"},
-                                              {"* * * *", "but has 4"},
-                                              {"0 0 8 * * *", "but has 6"},
-                                              {"0 8 ? * mon", "day of the month (1 to 31) is \"?\""},
-                                              {"0 8 L * *", "is \"L\""},
-                                              {"0 8 * * 5#2", "day of the week"},
-                                              {"0 8 * * monday", "day of the week"},
-                                              {"60 * * * *", "minute (0 to 59)"},
-                                              {"0 24 * * *", "hour (0 to 23)"},
-                                              {"0 0 0 * *", "day of the month"},
-                                              {"0 0 * 13 *", "month (1 to 12)"},
-                                              {"0 0 * * 8", "day of the week"},
-                                              {"1, * * * *", "use the forms"},
-                                              {"-1 * * * *", "use the forms"},
-                                              {"*/0 * * * *", "use the forms"},
-                                              {"*/ * * * *", "use the forms"},
-                                              {"4294967296 * * * *", "use the forms"},
-                                              {"5/15 * * * *", "a step after one value"},
-                                              {"0 22-2 * * *", "wraps around"},
-                                              {"*/90 * * * *", "a step cannot exceed"},
-                                              {"0 0 30 feb *", "never due"},
-                                              {"0 0 31 4,6 *", "never due"},
-                                              {"0 0 1 * mon", "limits both"},
-                                              {"0 0 */2 * mon", "limits both"},
-                                              {"@reboot", "use @hourly"},
-                                              {"every 0s", "1s to 24h"},
-                                              {"every 25h", "1s to 24h"},
-                                              {"every 1d", "1s to 24h"},
-                                              {"every 5", "1s to 24h"},
-                                              {"every 500ms", "1s to 24h"},
-                                              {"every 1h30m", "1s to 24h"},
-                                              {"every 99999999999999999999h", "1s to 24h"}};
+        static const char *const rows[][2] = {
+                {NULL, "but has 0"},
+                {"* * * *", "but has 4"},
+                {"0 0 8 * * *", "but has 6"},
+                {"0 8 ? * mon", "day of the month (1 to 31) is \"?\""},
+                {"0 8 L * *", "is \"L\""},
+                {"0 8 * * 5#2", "day of the week"},
+                {"0 8 * * monday", "day of the week"},
+                {"60 * * * *", "minute (0 to 59)"},
+                {"0 24 * * *", "hour (0 to 23)"},
+                {"0 0 0 * *", "day of the month"},
+                {"0 0 * 13 *", "month (1 to 12)"},
+                {"0 0 * * 8", "day of the week"},
+                {"1, * * * *", "use the forms"},
+                {"-1 * * * *", "use the forms"},
+                {"*/0 * * * *", "use the forms"},
+                {"*/ * * * *", "use the forms"},
+                {"4294967296 * * * *", "use the forms"},
+                {"5/15 * * * *", "a step after one value"},
+                {"0 22-2 * * *", "wraps around"},
+                {"*/90 * * * *", "a step cannot exceed"},
+                {"0 0 30 feb *", "never due"},
+                {"0 0 31 4,6 *", "never due"},
+                {"0 0 1 * mon", "limits both"},
+                {"0 0 */2 * mon", "limits both"},
+                {"@reboot", "use @hourly"},
+                {"every 0s", "1s to 24h"},
+                {"every 25h", "1s to 24h"},
+                {"every 1d", "write \"every 24h\""},
+                {"every day", "write \"every 24h\""},
+                {"every 7d", "use a cron expression"},
+                {"every 1d at 8:00", "use a cron expression"},
+                {"every month", "use a cron expression"},
+                {"every 5 minutes", "write \"every 5m\""},
+                {"every 1 min 30 secs", "write \"every 90s\""},
+                {"every 1.5h", "a whole number"},
+                {"0 8 * * 1\u20135", "character 10 of the schedule is U+2013, a typographic dash"},
+                {"\u201c0 8 * * *\u201d", "quotation mark \u201c"},
+                {"'every 5m'", "quotation mark '"},
+                {"\ufeff@daily", "character 1 of the schedule is U+FEFF"},
+                {"0\u00a08\u200b * * *", "character 4 of the schedule is U+200B"},
+                {"0 8 * * \x1b", "U+001B"},
+                {"0\xa0* * * *", "not UTF-8 at character 2"},
+                {"every 5", "1s to 24h"},
+                {"every 500ms", "1s to 24h"},
+                {"every 1h30m", "write \"every 90m\""},
+                {"every 99999999999999999999h", "1s to 24h"}};
 
         for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
                 check_refused((cel_schedule_options){.expression = rows[i][0]}, rows[i][1]);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * schedule_probe URL OPTIONS opens a schedule until SIGTERM, and prints each change of its statistics as a JSON line. OPTIONS is a JSON object with
- * members of cel_schedule_options. With "consumes": true, the probe also prints and acknowledges each event.
+ * members of cel_schedule_options. With "consumes": true, the probe also prints and acknowledges each event. With "run_ms", a worker
+ * with the given "concurrency" prints the beginning and the end of each run instead.
  *
  * Without arguments, the probe reads lines "AFTER ZONE EXPRESSION", and prints the next slot for each line. */
 #include <celadon/celadon.h>
@@ -59,6 +60,26 @@ static void print_next_event(cel_ctx *ctx, cel_consumer *consumer)
         cel_delivery_settle(delivery, CEL_SETTLE_ACK);
 }
 
+static int run_slot(cel_ctx *ctx, const cel_notification *event, void *run_ms)
+{
+        printf("{\"began\":%" PRId64 ",\"id\":\"%s\"}\n", cel_ctx_now(ctx).ns, event->message_id);
+        int r = cel_sleep_ms(ctx, json_integer_value(run_ms));
+
+        printf("{\"ended\":%" PRId64 "}\n", cel_ctx_now(ctx).ns);
+        return r < 0 ? r : CEL_HANDLED;
+}
+
+static int run_worker(cel_ctx *ctx, cel_transport *transport, const char *queue, const json_t *given)
+{
+        const cel_worker_options options = {
+                .queue = queue,
+                .concurrency = (unsigned)json_integer_value(json_object_get(given, "concurrency")),
+                .on_notification = run_slot,
+                .arg = json_object_get(given, "run_ms")};
+
+        return cel_worker_run(ctx, transport, &options);
+}
+
 static int run_schedule(cel_ctx *ctx, cel_transport *transport, const json_t *given)
 {
         const cel_schedule_options options = {
@@ -76,9 +97,13 @@ static int run_schedule(cel_ctx *ctx, cel_transport *transport, const json_t *gi
         if (r >= 0 && json_is_true(json_object_get(given, "consumes")))
                 r = cel_consumer_open(ctx, transport, &(cel_consumer_options){.queue = &queue, .prefetch = 1},
                                       &consumer);
+        const bool has_worker = json_object_get(given, "run_ms") != NULL;
+
+        if (r >= 0 && has_worker)
+                r = run_worker(ctx, transport, options.queue, given);
         if (r < 0)
                 printf("{\"error\":\"%s\"}\n", cel_error_name(r));
-        while (r >= 0 && !cel_ctx_canceled(ctx)) {
+        while (r >= 0 && !has_worker && !cel_ctx_canceled(ctx)) {
                 print_changed_stats(schedule, last);
                 if (consumer)
                         print_next_event(ctx, consumer);

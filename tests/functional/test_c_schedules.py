@@ -104,6 +104,55 @@ def test_a_standby_continues_after_a_kill_without_a_gap(start):
     assert not any(second.has_logged(f'SCHEDULE-{name}') for name in ('NEW', 'LOST', 'CHANGED'))
 
 
+@pytest.mark.long
+@pytest.mark.sanitized
+@on_both_buses
+def test_a_worker_with_default_options_finishes_its_run_before_the_standby_begins(start):
+    first = start(run_ms=3000)
+    first.printed('began')
+    second = start(run_ms=0)
+    first.events(len(first.events()) + 1)
+    first.stop()
+    second.printed('ended')
+    marks = first.output.items()
+    assert ['began' in mark for mark in marks] == [True, False] * (len(marks) // 2)
+    assert marks[-1]['ended'] <= second.printed('began')['began']
+    slots = [seconds(event['id'].partition('@')[2]) for event in first.events() + second.events()]
+    assert slots == list(range(slots[0], slots[0] + len(slots)))
+
+
+def test_a_worker_whose_runs_would_overlap_is_refused(start):
+    replica = start(run_ms=0, concurrency=2)
+    assert replica.output.get(0) == {'error': 'CEL_EINVAL'}
+    replica.logged('runs must not overlap')
+
+
+def declare_queues(start):
+    declarer = start(expression='@yearly')
+    declarer.printed('active')
+    declarer.stop()
+
+
+def store_state(bus, start, description, until_s):
+    declare_queues(start)
+    bus.publish(json.dumps({'version': 99, 'until': until_s, 'schedule': description}).encode(), exchange='', key=CLOCK)
+
+
+@pytest.mark.parametrize('age_s, expression, is_dropped', [(86400, '@yearly', True), (86400, '@hourly', False), (-60, '@yearly', False)],
+                         ids=['dropped', 'kept', 'not-due'])
+def test_a_change_warns_of_a_due_slot_that_only_the_old_expression_has(bus, start, age_s, expression, is_dropped):
+    store_state(bus, start, '0 8 * * * Asia/Tokyo', int(time.time()) - age_s)
+    replica = start(expression=expression)
+    replica.logged('SCHEDULE-ACTIVE')
+    assert replica.has_logged('SCHEDULE-CHANGED')
+    assert replica.has_logged('SCHEDULE-DROPPED') == replica.has_logged('T08:00:00+09:00') == is_dropped
+
+
+def test_a_capped_count_of_skipped_slots_says_so(bus, start):
+    store_state(bus, start, '* * * * *', int(time.time()) - 100 * 86400)
+    assert 'skipped=100000 or more' in start(expression='* * * * *').logged('SCHEDULE-SKIPPED')
+
+
 def test_two_applications_with_one_name_are_reported(start):
     shop = start(expression='@yearly', destination='shop:digest')
     shop.printed('active')
@@ -127,9 +176,7 @@ def test_slots_wait_in_the_state_behind_one_event(bus, start):
 
 @pytest.mark.long
 def test_a_stored_state_with_unknown_members_wins_over_unreadable_messages(bus, start):
-    declarer = start(expression='@yearly')
-    declarer.printed('active')
-    declarer.stop()
+    declare_queues(start)
     until_s = int(time.time()) - 3 * 86400
     bus.publish(b'', b'[]', b'{"version":9,"until":"x"}', b'{"version":99,"until":9223372036854775807}',
                 json.dumps({'version': 7, 'until': until_s, 'later': {}}).encode(), exchange='', key=CLOCK)

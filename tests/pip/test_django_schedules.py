@@ -103,7 +103,7 @@ def test_without_use_tz_the_slots_are_naive_local_times(site, last_slot):
 @only_on('6.1', '5.2')
 def test_a_process_runs_only_the_schedules_of_its_queues(site):
     site.environment['MAIL_QUEUE'] = 'mail'
-    configure(site, {'jobs.tasks.mail': 'every 1s', 'jobs.tasks.renamed': 'every 1s'}, {'default': {}, 'mail': {'prefix': 'post.', 'quorum': False}})
+    configure(site, {'jobs.tasks.mail': ' Every\u00a01s\n', 'jobs.tasks.renamed': 'every 1s'}, {'default': {}, 'mail': {'prefix': 'post.', 'quorum': False}})
     with site.spawn_command('--queue', 'mail') as worker:
         site.await_notes('mail', 2)
         assert worker.stop() == 0
