@@ -105,6 +105,7 @@ def test_a_process_runs_only_the_schedules_of_its_queues(site):
     site.environment['MAIL_QUEUE'] = 'mail'
     configure(site, {'jobs.tasks.mail': ' Every\u00a01s\n', 'jobs.tasks.renamed': 'every 1s'}, {'default': {}, 'mail': {'prefix': 'post.', 'quorum': False}})
     with site.spawn_command('--queue', 'mail') as worker:
+        assert worker.wait_for('WORKER-READY queue post.schedule').endswith(', schedule "Every 1s"')
         site.await_notes('mail', 2)
         assert worker.stop() == 0
     assert {name for name in site.bus.queues() if '.schedule.' in name and 'celadon.delay' not in name} == {
