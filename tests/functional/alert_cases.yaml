@@ -306,3 +306,71 @@
   series:
     celadon_worker_schedule_active{schedule="s"}: 1x30
     celadon_worker_schedule_overdue_seconds{schedule="s"}: 0x10 0+60x20
+
+- name: the daily run of a route needs almost its whole timeout
+  firing: []
+  series:
+    schedule_active{route="r"}: 1x30
+    concurrency_limit{route="r"}: 1x30
+    settled_total{route="r",outcome="ok"}: 3x30
+    oldest_unsettled_seconds{route="r"}: 0x20 55+60x9
+- name: the daily run of a route keeps failing
+  firing: [CeladonRouteStalled, CeladonRouteFailing, CeladonEventBlocked]
+  series:
+    schedule_active{route="r"}: 1x30
+    concurrency_limit{route="r"}: 1x30
+    settled_total{route="r",outcome="ok"}: 3x30
+    attempts_failed_total{route="r"}: 0x14 1+1x15
+    oldest_unsettled_seconds{route="r"}: 0x14 5+60x15
+- name: the daily run of a worker has failed twice, and waits in a delay queue
+  firing: [CeladonWorkerScheduleFailing]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x30
+    celadon_worker_handled_total{queue="s"}: 0x30
+    celadon_worker_retried_total{queue="s"}: 0x13 1 2x15
+    celadon_worker_handled_total{queue="other"}: 0+5x30
+- name: a run has failed before the worker's first scrape
+  firing: [CeladonWorkerScheduleFailing]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: _x14 1x16
+    celadon_worker_retried_total{queue="s"}: _x14 1x16
+- name: a new worker repeats a failed run before its first scrape, and a queue without a schedule fails
+  firing: []
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x15 stale
+    celadon_worker_retried_total{queue="s"}: 0x12 1x2 stale
+    celadon_worker_schedule_active{schedule="s",instance="b"}: _x16 1x14
+    celadon_worker_handled_total{queue="s",instance="b"}: _x16 1x14
+    celadon_worker_retried_total{queue="other"}: 0+1x30
+    celadon_worker_dead_lettered_total{queue="other"}: 0+1x30
+- name: a worker's retry has succeeded, and its dead letter is old
+  firing: []
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x30
+    celadon_worker_retried_total{queue="s"}: 0x12 1x17
+    celadon_worker_handled_total{queue="s"}: 0x22 1x7
+    celadon_worker_dead_lettered_total{queue="s"}: 1x30
+- name: a slot of a worker has become a dead letter
+  firing: [CeladonWorkerScheduleDeadLetter]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x30
+    celadon_worker_dead_lettered_total{queue="s"}: 0x28 1x1
+- name: a slot has become a dead letter before the worker's first scrape
+  firing: [CeladonWorkerScheduleDeadLetter]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: _x25 1x5
+    celadon_worker_dead_lettered_total{queue="s"}: _x25 1x5
+- name: the run of a Django task is postponed again and again
+  firing: [CeladonWorkerScheduleFailing]
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x30
+    celadon_worker_handled_total{queue="s"}: 0x10 1+1x19
+    celadon_worker_task_seconds_count{queue="s",task="t",outcome="retry"}: _x11 1+1x19
+- name: the second attempt of a Django task has succeeded
+  firing: []
+  series:
+    celadon_worker_schedule_active{schedule="s"}: 1x30
+    celadon_worker_retried_total{queue="s"}: 0x12 1x17
+    celadon_worker_handled_total{queue="s"}: 0x13 1x16
+    celadon_worker_task_seconds_count{queue="s",task="t",outcome="failure"}: _x13 1x17
+    celadon_worker_task_seconds_count{queue="s",task="t",outcome="success"}: _x14 1x16
