@@ -193,6 +193,26 @@ TEST(an_event_is_blocking_after_a_minute_and_stays_so_through_a_redelivery)
         world_free(w);
 }
 
+TEST(a_long_run_of_a_schedule_is_blocking_only_after_a_failure)
+{
+        static const bridge_route_config scheduled = {.name = (char *)"report",
+                                                      .from.schedule = (char *)"@daily"};
+        world *w = world_new();
+
+        begin_delivery(w, payment("report@2027-01-06T00:00:00Z", "{}", false));
+        w->d.block.history.since = w->now;
+        w->now = cel_time_add_ms(w->now, 75000);
+        CHECK_INT(bridge_blocked_ms(&w->route, w->now), 75000);
+        w->route.config = &scheduled;
+        CHECK_INT(bridge_blocked_ms(&w->route, w->now), 0);
+        bridge_set_error(&w->d, "connection refused");
+        CHECK_INT(bridge_blocked_ms(&w->route, w->now), 75000);
+        *w->d.attempts.history.error = '\0'; /* as when the retry's response begins */
+        w->d.attempts.history.last_failed = w->now;
+        CHECK_INT(bridge_blocked_ms(&w->route, w->now), 75000);
+        world_free(w);
+}
+
 TEST(only_the_successor_of_a_skipped_event_is_blocking_from_its_first_failure)
 {
         world *w = world_new();
