@@ -48,6 +48,9 @@ static inline bool bridge_is_dead_letter_queue(const bridge_queue_use *use)
         return use->held && use->park_ms == 0;
 }
 
+/* Does the name end as that of a queue with a schedule's state? */
+bool bridge_is_clock_queue_name(const char *name);
+
 typedef struct bridge_uses {
         bridge_queue_use *all; /* owned, and each of n names */
         size_t n, size;

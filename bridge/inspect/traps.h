@@ -30,6 +30,9 @@ void bridge_judge_delivery_limit(bridge_findings *findings, const bridge_queue_u
  * bridge_policies_preview(). */
 void bridge_judge_deletion(bridge_findings *findings, const bridge_queue_use *use, const json_t *queue);
 
+/* The same for both queues of a schedule outside the configuration, such as a worker's, if `queue` has that schedule's events. */
+void bridge_judge_other_schedule(bridge_findings *findings, const json_t *queue, const json_t *queues_named);
+
 /* Does the queue keep each message that it dead-letters until the target queue has confirmed the message? */
 bool bridge_dead_letters_at_least_once(const json_t *queue);
 

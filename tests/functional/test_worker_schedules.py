@@ -13,7 +13,9 @@ import zoneinfo
 
 import pytest
 
-from parts import PATIENCE_S, FileBus, on_both_buses, poll, run_program
+from parts import PATIENCE_S, USER, FileBus, on_both_buses, poll, run_program
+from parts.diagnosed import Report
+from parts.rabbitmq import PASSWORD
 from parts.schedule_state import rewind_schedule
 from parts.worker_command import Application
 from test_python_aio import aio, in_a_loop
@@ -297,3 +299,35 @@ def test_a_schedule_leaves_an_existing_queue_alone(site):
     status, error = site.fail('jobs:tick', '--queue', 'ticks', '--schedule', 'every 1s')
     assert status == DENIED and 'choose another name' in error and 'Traceback' not in error
     assert len(site.bus.take('ticks', 1)) == 1 and 'ticks.clock' not in site.bus.queues() and not site.notes('begun')
+
+
+# --- Diagnosis
+
+@pytest.mark.long
+def test_doctor_finds_a_policy_that_would_drop_the_state(site):
+    def risks():
+        return Report('bridge', 'doctor', '--url', site.bus.url(), '--management', management).risk
+
+    management = site.bus.broker.start_management().replace('//', f'//{USER}:{PASSWORD}@')
+    with site.bus.channel() as channel:
+        channel.queue_declare('alarm.clock', durable=True, auto_delete=False)
+    with site.replica(schedule=FAR) as worker:
+        worker.wait_for('SCHEDULE-ACTIVE')
+        assert '"ticks' not in risks()
+        site.bus.set_policy('all', '.*', {'message-ttl': 60000, 'expires': 600000})
+        expected = '"ticks.clock": after 1m, the schedule\'s state expires', '"ticks.clock": after 10m without use', '"ticks": after 10m without use'
+        poll(lambda: len(re.findall('|'.join(expected), risks())) == len(expected), 'the findings')
+        assert 'alarm.clock' not in risks()
+
+
+@on_file
+def test_doctor_advises_no_purge_of_a_waiting_retry_or_of_the_state(site):
+    (site.folder / 'fail').touch()
+    with site.replica('--backoff', '900', schedule=FAR) as worker:
+        worker.wait_for('SCHEDULE-ACTIVE')
+        site.send_slot()
+        poll(lambda: SLOT in run_program('bus', 'show', 'celadon.delay.queue.ticks', '--url', site.bus.url()).stdout, 'the delayed retry')
+        assert worker.stop() == 0
+    assert 'no consumer' not in Report('doctor', '--url', site.bus.url()).problems
+    site.send_slot()
+    assert '"ticks": 1 messages, and no consumer' in Report('doctor', '--url', site.bus.url()).risk
