@@ -103,6 +103,16 @@ static int open_server(cel_ctx *ctx, attempt *a)
         return 0;
 }
 
+static int open_schedule(cel_ctx *ctx, attempt *a)
+{
+        const cel_schedule_options options = {.expression = "@yearly", .queue = a->name};
+        cel_schedule *schedule;
+
+        if (opened(a, cel_schedule_open(ctx, a->transport, &options, &schedule)))
+                cel_schedule_close(ctx, schedule);
+        return 0;
+}
+
 /* No *_open(), but it waits for the same things. */
 static int declare(cel_ctx *ctx, attempt *a)
 {
@@ -162,6 +172,7 @@ static const opener openers[] = {
         {"cel_worker_listener_open", open_worker, true},
         {"cel_consumer_open", open_consumer, true},
         {"cel_rpc_server_open", open_server, true},
+        {"cel_schedule_open", open_schedule, true},
         {"cel_transport_declare_queue", declare, true},
         {"cel_transport_open", open_transport, false},
         {"cel_scope_open", open_scope, false},
