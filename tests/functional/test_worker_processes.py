@@ -185,6 +185,23 @@ def test_a_long_attempt_has_a_gauge_and_a_warning(jobs):
         poll(lambda: age_s() == 0, 'the end of the attempt')
 
 
+@pytest.mark.parametrize('error', ['ValueError', 'celadon.Reject'])
+def test_only_the_start_of_a_huge_error_travels_to_the_command(jobs, error):
+    """The transfer of a whole text would count towards the timeout."""
+    jobs.extend(f'''
+        def huge(event, bus): raise {error}('x' * 300000)
+        def small(event, bus): raise {error}('x' * 900 + 'end')
+
+        def on_reply(child, reply, original=children.Child._on_reply):
+            note('reply', len(reply.text))
+            original(child, reply)
+        children.Child._on_reply = on_reply''')
+    with jobs.work():
+        jobs.publish('huge', 'small')
+        errors = jobs.take_errors(2)
+    assert 'x' * 900 in errors['huge'] and 'xend' in errors['small'] and max(jobs.notes('reply')) == 4000
+
+
 # --- What works in a thread --------------------------------------------------------------------
 
 def test_a_child_reports_each_result_as_a_thread_does(jobs):
@@ -360,14 +377,67 @@ def test_children_are_forked_unless_they_would_share_a_connection_or_miss_a_thre
 
 
 @long
-def test_the_exit_of_a_child_keeps_the_temporary_files_of_the_import(jobs):
+@pytest.mark.parametrize('setup, ending', [('', 'hang'), ('', 'leak'), (FRESH, 'hang')], ids=['timeout', 'leak', 'fresh'])
+def test_a_replaced_child_keeps_the_files_of_the_import_and_cleans_up_after_its_jobs(jobs, setup, ending):
+    jobs.extend(setup)
     jobs.extend('''
         import tempfile
-        folder = tempfile.TemporaryDirectory(dir='.')
-        def read(event, bus): os.stat(folder.name)''')
-    with jobs.work('--concurrency', '1', '--timeout', '1') as worker:
-        jobs.publish('hang', 'read')
-        await_handled(worker, 1)
+        folder, key = tempfile.TemporaryDirectory(dir='.'), tempfile.mkdtemp(dir='.')
+        atexit.register(lambda: (note('import hook', os.getpid()), os.rmdir(key)))
+        journal = open('journal', 'a')
+
+        def leak(event, bus): kept.append(b'x' * (130 << 20))
+        def read(event, bus): os.stat(folder.name), os.stat(key)
+
+        def leave_things(event, bus):
+            atexit.register(note, 'job hook')
+            kept.append(tempfile.TemporaryDirectory(dir='.', prefix='scratch'))
+            journal.write('buffered')''')
+    with jobs.work('--concurrency', '1', '--timeout', '2', '--max-memory', '200M') as worker:
+        jobs.publish('leave_things', ending, 'read')
+        first, = jobs.await_notes(ending)
+        await_ends([first])
+        await_handled(worker, 2 + (ending == 'leak'))
+        assert jobs.notes('import hook') == ([first] if setup else [])
+        assert jobs.notes('job hook') and not list(jobs.folder.glob('scratch*')) and (jobs.folder / 'journal').read_text() == 'buffered'
+        assert worker.stop() == 0 and jobs.notes('read')[0] in jobs.notes('import hook')
+
+
+@pytest.mark.parametrize('handler, is_refused', [
+    ("RotatingFileHandler('log', maxBytes=1000, backupCount=1)", True),
+    ("MemoryHandler(10, target=type('Own', (TimedRotatingFileHandler,), {})('log'))", True),
+    ("RotatingFileHandler('log')", False), ("WatchedFileHandler('log')", False),
+    ("type('Locking', (TimedRotatingFileHandler,), {'__module__': 'concurrent_log_handler'})('log')", False),
+], ids=['size', 'time', 'no rotation', 'watched', 'locking'])
+def test_a_log_file_that_each_child_would_rotate_is_refused(jobs, handler, is_refused):
+    jobs.extend(f"import logging\nfrom logging.handlers import *\nlogging.getLogger('shop.orders').addHandler({handler})")
+    if is_refused:
+        status, errors = jobs.fail('jobs:handle', '--queue', 'orders', '--processes')
+        assert status == 1 and f'of {jobs.folder}/log would lose lines' in errors and 'WatchedFileHandler' in errors
+    else:
+        with jobs.work() as worker:
+            assert worker.stop() == 0
+
+
+@long
+def test_a_wait_for_a_child_is_a_stall_but_a_long_job_is_not(jobs):
+    jobs.extend(f'''
+        {FRESH}
+        assert not os.path.exists('broken')
+        children.STALL_S, children.ROUND_S = 1, 0.1''')
+    with jobs.work() as worker:
+        jobs.publish('held')
+        poll(lambda: worker.read_metrics()['oldest_attempt_seconds{queue="orders"}'] > 1.5, 'a long job')
+        assert not worker.read_metrics()['stalled{queue="orders"}'] and not worker.count('WORKER-STALLED')
+        (jobs.folder / 'broken').touch()
+        jobs.publish('good')
+        assert 'for a child process' in worker.wait_for('WORKER-STALLED')
+        poll(lambda: worker.read_metrics()['stalled{queue="orders"}'] and not worker.read_metrics()['ready'], 'the probes')
+        (jobs.folder / 'broken').unlink()
+        worker.wait_for('WORKER-RESUMED')
+        jobs.release()
+        await_handled(worker, 2)
+        assert not worker.read_metrics()['stalled{queue="orders"}']
 
 
 @long
