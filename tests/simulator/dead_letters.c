@@ -180,8 +180,9 @@ static bool is_allowed(const instance *from, unsigned n, unsigned route, const c
         if (strcmp(reason, "http_status") == 0 || strcmp(reason, "redirect") == 0 ||
             strcmp(reason, "verdict") == 0)
                 return was_rejected(n, route) || has_used_its_attempts(n, route);
+        /* A route adopts the queue's own limit if that limit is lower. */
         if (strcmp(reason, "order_blocked") == 0 && sim.plan.is_ordered &&
-            e->delivery_count_max >= plan_assumed_limit() - SPARE_DELIVERIES)
+            e->delivery_count_max >= MIN(plan_assumed_limit(), sim.plan.queue_limit) - SPARE_DELIVERIES)
                 return true;
         if (sim.plan.on_block != ON_BLOCK_DEAD_LETTER)
                 return false;
