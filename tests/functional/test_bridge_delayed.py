@@ -119,8 +119,9 @@ def test_doctor_reports_no_risk_under_a_healthy_load(bus, api, ask):
 def test_doctor_reports_stuck_messages_with_their_remedies(bus, api, ask):
     """`gone` is deleted, `lost` loses its exit queue, and the exit queue of `full` blocks the step 1s."""
     def has_all_findings():
-        risk = site.doctor().risk
-        return all(words in risk for words in findings)
+        report = site.doctor()
+        print(report.wrong, report.risk, report.unseen, sep='\n')  # shown after a failure
+        return all(words in report.risk for words in findings)
 
     site = Delaying(bus, api.url)
     routes = [{'name': name, 'from': {'http': f'/{name}'}, 'to': {'queue': name, 'delay': '{headers.delay}'}} for name in ('gone', 'lost', 'full')]

@@ -85,7 +85,8 @@ def test_no_good_job_is_lost_or_dead_lettered_and_each_bad_job_names_its_cause(b
     finally:
         run.worker.__exit__()
     assert errors.keys() == bad and jobs.take_errors().keys() <= bad
-    others = collections.Counter(error.partition("handler's process ")[2] for name, error in errors.items() if BAD[name.split()[0]] not in error)
+    unexpected = [error for name, error in errors.items() if BAD[name.split()[0]] not in error]
+    others = collections.Counter(error.partition("handler's process ")[2].removesuffix('")') for error in unexpected)
     assert others.pop('was killed by SIGKILL, as for a lack of memory', 0) <= faults.count('child')
     assert others.pop('has ended', 0) <= CONCURRENCY * faults.count('fork server'), 'only the fork server knows the status of its children'
     assert not others
