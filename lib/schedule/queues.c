@@ -9,6 +9,7 @@
 
 #include <celadon/error.h>
 #include <stdio.h>
+#include <string.h>
 
 int cel__schedule_clock_arguments(cel_headers **ret_arguments)
 {
@@ -30,4 +31,11 @@ int cel__schedule_event_arguments(const char *queue, cel_headers **ret_arguments
             cel_headers_set_str(*ret_arguments, "x-dead-letter-routing-key", clock_queue) < 0)
                 return CEL_ENOMEM;
         return cel_headers_set_str(*ret_arguments, "x-dead-letter-strategy", "at-least-once");
+}
+
+bool cel__is_clock_queue(const char *queue)
+{
+        const char *suffix = strrchr(queue, '.');
+
+        return suffix && strcmp(suffix, CEL__CLOCK_QUEUE_SUFFIX) == 0;
 }
