@@ -46,6 +46,7 @@ def read(text):
 
 def test_each_option_of_a_worker_is_a_flag_with_the_same_default():
     flags = {flag['name']: flag for flag in HELP['flags']}
+    assert len(flags) == len(HELP['flags']), 'the help has a flag twice'
     assert {f'--{name}' for name in flags} == {*command_line.READERS, *command_line.SWITCHES}
     assert {f'--{name}' for name, flag in flags.items() if flag['kind'] == 'switch'} == set(command_line.SWITCHES)
     assert {f'--{name}' for name, flag in flags.items() if flag['kind'] == 'list'} == set(command_line.LISTS)
