@@ -113,11 +113,11 @@ def test_send_starts_a_run_between_two_slots(file_url, api, start_bridge):
 
 def test_two_applications_with_one_name_are_reported_without_their_secrets(file_url, api, start_bridge):
     leap_day = {'schedule': '0 0 29 2 *'}
-    first = start_bridge(scheduled(file_url, f'{api.url}/shop?token=first-secret', leap_day))
+    first = start_bridge(scheduled(file_url, f'{api.url}/path-secret?token=query-secret', leap_day))
     first.wait_log('SCHEDULE-ACTIVE')
     start_bridge(scheduled(file_url, f'{api.url}/{{env:HOOK}}', leap_day), environment={'HOOK': 'second-secret'})
     line = first.wait_log('SCHEDULE-DIFFERS').text
-    assert '/shop' in line and '{env:HOOK}' in line and 'secret' not in line
+    assert line.count(api.url) == 2 and 'secret' not in line
 
 
 # --- The broker's side
