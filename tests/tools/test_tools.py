@@ -248,7 +248,7 @@ def test_not(): pass
     result = toy.run('run-tests', *parts, CELADON_CI='1')
     assert result.returncode == 0 and last_line(result.stdout).endswith(', 0 failed')
     assert dict(re.findall(r'== functional, (\w+): (\d+) passed', result.stdout)) == passed
-    assert re.findall(r'== restarts, (\w+): 2 passed', result.stdout.rpartition('== build')[2]) == [*passed][1:]
+    assert sorted(re.findall(r'== restarts, (\w+): 2 passed', result.stdout.rpartition('== build')[2])) == [*passed][1:]
     assert bool(re.search(r'slowest.* s  \S*test_toy', result.stdout, re.DOTALL)) == ('long' in parts)
     toy.write('tests/functional/test_toy.py', 'import nowhere\n')
     output = toy.complaint('run-tests', 'functional')
