@@ -380,9 +380,9 @@ def test_a_reload_fails_only_for_an_invalid_file(deployment):
         assert reload(secret, f'secrets: "file:/run/credentials/{UNIT}.service/webhooks"')
         wait_for_pending(0)
         poll(lambda: any(f'skipped the check of {CONFIG}' in line for line in shop.log(host)), 'the note in the journal')
-        assert reload(secret, f'{secret}, header: X-Mac, time: X-Time, signed: "{{body}}"')
-        wait_for_pending(0)
-        host.run(f'! celadon bridge check {CONFIG}')  # stricter than a reload
+        assert not reload(secret, f'{secret}, header: X-Mac, time: X-Time, signed: "{{body}}"')  # the time is not signed
+        wait_for_pending(1)
+        host.run(f'! celadon bridge check {CONFIG}')
         host.run(f'rm {drop_in}; systemctl daemon-reload')
 
 
