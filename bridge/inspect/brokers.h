@@ -27,6 +27,9 @@ void bridge_part_fini(bridge_part *part);
  * Errors: as cel_transport_open() and cel_transport_ready(). */
 int bridge_connect_to_read(cel_ctx *ctx, const char *url, cel_transport **ret_transport);
 
+/* As cel_transport_open(). A request for an unavailable queue fails with CEL_EAGAIN, within the time limit of a check. */
+int bridge_open_for_checks(cel_ctx *ctx, const char *url, cel_transport **ret_transport);
+
 /* Connect to each broker that `route` consumes from, and call `fn`. If `route` is NULL, use the brokers of all outbound routes.
  * `fn` returns 1 to skip the remaining brokers.
  * Waits:  at most 30 s for each connection, and as `fn`.
