@@ -199,7 +199,7 @@ def test_with_one_handler_an_event_becomes_a_dead_letter_five_deliveries_before_
         listing = run_program('dead-letters', 'list', '--url', site.bus.url(), '--queue', DEAD, '--reason', 'delivery_limit', '--json')
         assert len(listing.stdout.splitlines()) == len(site.bus.empty(DEAD)) == dead_letters
 
-    dead_letters = int(is_dead if limit else broker.version == releases.NEWEST)
+    dead_letters = int(is_dead if limit else broker.version != releases.OLDEST)
     run_on(sites, scenario)
 
 
