@@ -175,7 +175,8 @@ def test_a_dead_letter_keeps_what_describes_the_event_and_drops_what_would_act_a
     assert not {'CC', 'BCC', 'x-celadon-headers-dropped'} & dead.headers.keys()
     assert {name: value for name, value in dead.headers.items() if 'origin' in name} == {
         'x-celadon-origin-exchange': 'nova', 'x-celadon-origin-routing-key': 'notifications.info',
-        'x-celadon-origin-queue': 'celadon', 'x-celadon-origin-expiration': '3600000', 'x-celadon-origin-user-id': USER}
+        'x-celadon-origin-queue': 'celadon', 'x-celadon-origin-expiration': '3600000', 'x-celadon-origin-user-id': USER,
+        'x-celadon-origin-cc': ['copies']}
     assert bridge.drain() == 0
     assert bus.queue('copies').ready == 0
     assert bus.queue('celadon')[:2] == (0, 0)

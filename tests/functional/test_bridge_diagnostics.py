@@ -126,7 +126,10 @@ def test_the_log_and_doctor_learn_the_arguments_of_an_ordered_queue_over_amqp(bu
     assert bool(bridge.lines('BRIDGE-SOURCE-DIFFERS')) == ('delivery limit of 0' in findings('risk', *doctor)) == is_limited
     assert findings('wrong', *doctor) == ''
     start(text)
-    assert ('out of order' in findings('wrong', *doctor)) == is_shared
+    assert findings('wrong', *doctor) == ''
+    with bus.channel() as channel:
+        channel.basic_consume('payments', callback=lambda message: None)
+        poll(lambda: ('out of order' in findings('wrong', *doctor)) == is_shared, "the finding about another program's consumer")
 
 
 @pytest.mark.long

@@ -195,8 +195,9 @@ def test_rabbitmqctl_lists_both_bridges_and_one_active_consumer_of_an_ordered_ro
     for _ in range(2):
         start_bridge(site.config, services=False).ready()
     rows = bus.broker.ctl('list_consumers', '-p', bus.name, 'queue_name', 'active').splitlines()
-    assert sorted(row for row in rows if row.startswith(('orders', 'shared'))) == ['orders\tfalse', 'orders\ttrue', 'shared\ttrue', 'shared\ttrue']
-    assert re.fullmatch('route "shared": .* out of order: .*', site.doctor().wrong)
+    for queue in 'orders', 'shared':  # the printed permissions hide both queues' arguments, so both routes take turns
+        assert sorted(row for row in rows if f'{queue}\t' in row) == [f'celadon.park.turn.{queue}\tfalse', f'celadon.park.turn.{queue}\ttrue', f'{queue}\ttrue']
+    assert site.doctor().wrong == ''
 
 
 def test_explain_shows_that_a_400_dead_letters_the_event(bus):

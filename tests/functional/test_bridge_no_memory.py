@@ -120,7 +120,8 @@ def test_a_start_that_has_no_memory_behind_its_first_event_says_so_or_goes_on(bu
     bus.publish(b'first', exchange='', key='orders')
     api.hold()
     ends = []
-    ordered = route(api.url, **{'from': {'queue': 'orders'}, 'match': None, 'order': 'queue'})
+    binding = {'exchange': 'amq.topic', 'keys': ['#'], 'queue': 'orders', 'quorum': False, 'single_active_consumer': False}  # takes no turns
+    ordered = route(api.url, **{'from': {'binding': binding}, 'match': None, 'order': 'queue'})
     for number in range(1, 16):  # those of its next question
         memory.let_fail(0)
         with AmqpProxy(bus.broker.port) as proxy:

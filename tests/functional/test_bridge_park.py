@@ -56,7 +56,7 @@ def test_attempts_are_counted_across_parks_and_the_dead_letter_says_where_it_cam
     assert dead.headers['kept'] == 'as it was' and dead.properties['priority'] == 9
     assert {name: value for name, value in dead.headers.items() if 'origin' in name} == {
         'x-celadon-origin-exchange': 'nova', 'x-celadon-origin-routing-key': 'notifications.info',
-        'x-celadon-origin-queue': 'celadon', 'x-celadon-origin-expiration': '3600000'}
+        'x-celadon-origin-queue': 'celadon', 'x-celadon-origin-expiration': '3600000', 'x-celadon-origin-cc': ['elsewhere']}
     assert not {'x-death', 'CC', 'x-celadon-not-before', 'x-celadon-counted', 'x-celadon-priority'} & dead.headers.keys()
 
 

@@ -80,7 +80,7 @@ def test_a_slow_api_has_some_in_hand_and_the_others_go_on_without_it(bus, api, s
 
     api.answered.wait_for(count)
     assert {request.path for request in api.answered.items()} == {'/quick'}
-    assert left(bus, OWN + 'slow')[0] > 0
+    poll(lambda: left(bus, OWN + 'slow')[0], 'events in the new backlog queue')
     goes.set()
     api.answered.wait_for(2 * count)
     assert bridge.drain() == 0

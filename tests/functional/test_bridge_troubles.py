@@ -11,7 +11,7 @@ import typing
 
 import pytest
 
-from parts import Admin, Client, bridge_config, entry_config, poll, process, run_program
+from parts import Admin, Client, bridge_config, bridge_config, entry_config, poll, process, run_program
 from parts.browser import Browser
 from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report
 
@@ -24,7 +24,7 @@ DELAY = {'x-queue-type': 'quorum', 'x-message-ttl': 600000, 'x-dead-letter-excha
 class Shop(Diagnosed):
     """A bridge with the outbound route `orders` and the inbound route `hooks`. The API returns the status that an event names."""
 
-    def __init__(self, bus, api, start_bridge, route=None, hooks_queue=None):
+    def __init__(self, bus, api, start_bridge, route=None, hooks_queue=None, is_standby=False):
         """`hooks` publishes to `orders`, or to the queue `later` with the arguments `hooks_queue`."""
         self.client, self._admin_port = Client(process.free_port()), process.free_port()
         self._token = f'{process.make_folder()}/token'
@@ -38,6 +38,8 @@ class Shop(Diagnosed):
         self.declare(QUORUM | SINGLE)
         if hooks_queue:
             self.declare(hooks_queue, 'later')
+        if is_standby:
+            start_bridge(bridge_config(self.url, self.routes[0], park=PARK), services=False).ready()
         self.admin = Admin(start_bridge(self.config, services=False).ready())
 
     def write_config(self, transport):
@@ -111,7 +113,7 @@ TROUBLES = {
         provoke=Shop.throttle,
         warning='the circuit breaker of route orders is open: .*Retry-After .* for another [0-9]+m.*status: .*max_attempts', top=r'orders +open'),
     'a route is paused, and not just a standby': Trouble(
-        settings={'route': ORDERED},
+        settings={'route': ORDERED, 'is_standby': True},
         healthy=lambda shop: shop.admin.wait_for('/status', lambda response: response.json()['standby']),
         provoke=lambda shop: shop.admin.post('/routes/orders/pause'),
         warning='route orders is paused', top=r'orders +paused'),

@@ -122,7 +122,7 @@ def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, sta
     bridge = start_bridge(config, executable=second).ready()
     subprocess.run([second, 'bridge', 'replay', bridge.config_path], check=True)
     api.answered.wait_for_each(expected, lambda request: request.status == 200 and (request.path, request.key), 11 + PATIENCE_S)
-    poll(lambda: not any(queue.ready for name, queue in bus.queues().items() if not name.startswith('celadon.try.')), 'empty queues')
+    poll(lambda: not any(queue.ready for name, queue in bus.queues().items() if not name.startswith(('celadon.try.', 'celadon.park.turn.'))), 'empty queues')
     assert bridge.drain() == 0
     assert [request.key for request in api.answered.items() if request.path == '/ordered' and request.status == 200] == [f'ordered-{n}' for n in range(5)]
 

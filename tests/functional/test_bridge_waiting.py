@@ -100,7 +100,7 @@ def test_in_each_state_waiting_and_in_flight_add_up_to_the_count_of_rabbitmqctl(
         counts, shown = list_messages(bus.broker, bus.name), routes_of(admin)
         sums = {name: shown[name].get('waiting', -EVENTS) + shown[name]['inflight'] for name in names}
         print(counts, sums, {name: route['state'] for name, route in shown.items()})
-        parked = sum(count for queue, count in counts.items() if queue.startswith('celadon.park.'))
+        parked = sum(count for queue, count in counts.items() if queue.startswith('celadon.park.') and '.turn.' not in queue)
         return sums == {name: counts[name] for name in names} and sum(sums.values()) + parked + shown['half-open']['delivered'] == EVENTS * len(names)
 
     poll(agrees, 'the counts of rabbitmqctl')

@@ -17,6 +17,7 @@ from parts.waiting import Feed, poll
 
 PROBE = pathlib.Path(program()).parent / 'tests/schedule_probe'
 QUEUE, CLOCK = 'digest', 'digest.clock'
+FAR = f'0 0 1 {(time.gmtime().tm_mon + 5) % 12 + 1} *'  # the last and the next slot are months away
 
 pytestmark = pytest.mark.brokers
 
@@ -138,14 +139,17 @@ def store_state(bus, start, description, until_s):
     bus.publish(json.dumps({'version': 99, 'until': until_s, 'schedule': description}).encode(), exchange='', key=CLOCK)
 
 
-@pytest.mark.parametrize('age_s, expression, is_dropped', [(86400, '@yearly', True), (86400, '@hourly', False), (-60, '@yearly', False)],
-                         ids=['dropped', 'kept', 'not-due'])
-def test_a_change_warns_of_a_due_slot_that_only_the_old_expression_has(bus, start, age_s, expression, is_dropped):
+@pytest.mark.parametrize('age_s, expression, is_owed', [(86400, FAR, True), (86400, '30 * * * *', False), (-60, FAR, False)],
+                         ids=['owed', 'kept', 'not-due'])
+def test_a_change_runs_a_due_slot_that_only_the_old_expression_has(bus, start, age_s, expression, is_owed):
     store_state(bus, start, '0 8 * * * Asia/Tokyo', int(time.time()) - age_s)
-    replica = start(expression=expression)
+    replica = start(expression=expression, consumes=True, catch_up=1)
     replica.logged('SCHEDULE-ACTIVE')
-    assert replica.has_logged('SCHEDULE-CHANGED')
-    assert replica.has_logged('SCHEDULE-DROPPED') == replica.has_logged('T08:00:00+09:00') == is_dropped
+    assert replica.has_logged('SCHEDULE-CHANGED') and not replica.has_logged('SCHEDULE-DROPPED')
+    if age_s > 0:
+        assert replica.events(1)[0]['id'].endswith('T23:00:00Z' if is_owed else ':30:00Z')
+    replica.stop()
+    assert len(replica.events()) + bus.queue(QUEUE).ready == (age_s > 0)
 
 
 def test_a_capped_count_of_skipped_slots_says_so(bus, start):

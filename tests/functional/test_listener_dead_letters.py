@@ -136,7 +136,7 @@ async def test_a_deleted_dead_letter_queue_returns_with_its_mark(bus):
 @pytest.mark.brokers
 @pytest.mark.parametrize('configure, write', [('.*', '^(?!amq.default$)'), ('^(?!mine.dead$)', '.*')], ids=['publish', 'declaration'])
 @in_a_loop
-async def test_a_denied_copy_rejects_its_event_and_repeats_no_other_publish(bus, caplog, configure, write):
+async def test_a_denied_copy_keeps_its_event_queued_and_repeats_no_other_publish(bus, caplog, configure, write):
     async def keep_publishing():
         while caplog.text.count('NOTIFICATION-DEAD-LETTER-FAILED') < 3:
             sent.append(number := len(sent))
@@ -152,7 +152,8 @@ async def test_a_denied_copy_rejects_its_event_and_repeats_no_other_publish(bus,
         for _ in range(3):
             fail(await first(events))
         await publishers
-    assert take_payloads(bus, 'audit', 3) == [1, 2, 3]
+    assert take_payloads(bus, 'mine', 3) == [1, 2, 3]
+    assert bus.empty('audit') == []
     assert take_payloads(bus, 'own.info', len(sent)) == sent
 
 

@@ -173,17 +173,20 @@ WORLD_TEST(copies_need_no_channel_above_max_channels)
         balance(ctx);
 }
 
-WORLD_TEST(a_listener_without_permissions_rejects_and_does_not_stall)
+WORLD_TEST(a_listener_without_permissions_leaves_its_failed_notifications_in_their_queue)
 {
         cel_transport *reader;
 
         begin_ledger(ctx, 1);
+        ledger.has_faults = true; /* the stop requeues the failed notifications */
         CHECK_INT(cel_transport_open(ctx, "rabbit://reader:guest@127.0.0.1/?rabbit_login_method=PLAIN",
                                      &reader),
                   0);
-        run_listener(ctx, reader, "events", handle_by_fate);
-        CHECK_INT(count("events.dead"), -1);
-        for (unsigned i = 0; i < EVENTS; i++)
-                CHECK_INT(ledger.attempts[i], 1);
+        cel_notification_listener *listener = listen_to(ctx, reader, "events", handle_by_fate);
+
+        CHECK_INT(cel_sleep_ms(ctx, SECONDS(120)), 0);
+        CHECK_INT(cel_notification_listener_close(ctx, listener), 0);
         cel_transport_close(ctx, reader);
+        CHECK_INT(count("events.dead"), -1);
+        balance(ctx);
 }
