@@ -14,7 +14,7 @@ from parts.python_service import PYTHON, driver_environment
 
 pytestmark = pytest.mark.long
 
-FAILURES = {'/rejected': 422, '/delayed': (503, {'Retry-After': '600'}), '/blocked': 422, '/rpc/-/1.0/unknown': 404}
+FAILURES = {'/rejected': 422, '/delayed': (429, {'Retry-After': '600'}), '/blocked': 422, '/rpc/-/1.0/unknown': 404}
 QUEUES = 'good', 'rejected', 'delayed', 'blocked'
 READS = ['/', '/livez', '/startupz', '/readyz', '/metrics', '/status?queues=now', '/routes', '/routes?route=g*&state=runs&sort=dead&limit=1', '/config',
          '/failures', '/failed-events', '/loglevel', '/routes/inbound', '/routes/good', '/routes/missing', *(f'/events/{name}-1' for name in QUEUES)]
