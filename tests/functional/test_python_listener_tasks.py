@@ -112,22 +112,21 @@ async def test_a_pause_between_blocks_acknowledges_no_waiting_event(url, monkeyp
 
 @pytest.mark.parametrize('prefetch, keeps', [(1, False), (4, False), (4, True)])
 @in_a_loop
-async def test_events_without_a_block_are_acknowledged(url, monkeypatch, caplog, prefetch, keeps):  # noqa: F811
-    """Only the events that the program keeps wait for a quiet period."""
+async def test_events_without_a_block_are_acknowledged(url, caplog, prefetch, keeps):  # noqa: F811
+    """An event that the program keeps needs acknowledge()."""
     async def read(events):
         async for event in events:
             if event.payload % 5 == 0:
                 program.start(event)
             elif keeps:
                 kept.append(event)
+                event.acknowledge()
 
     async def end_blocks():
         await until(lambda: program.seen)
         await asyncio.sleep(0.01)
         program.may_end.set()
 
-    if not keeps:
-        monkeypatch.setattr('celadon._aio.notifications.QUIET_S', PATIENCE_S * 2)
     program, kept = Program(), []
     async with aio.connect(url) as bus:
         await send(bus, *range(21))
@@ -140,23 +139,25 @@ async def test_events_without_a_block_are_acknowledged(url, monkeypatch, caplog,
 
 
 @in_a_loop
-async def test_a_plain_loop_that_keeps_its_events_waits_for_no_quiet_period(url, monkeypatch):  # noqa: F811
-    monkeypatch.setattr('celadon._aio.notifications.QUIET_S', PATIENCE_S * 2)
+async def test_a_plain_loop_that_keeps_its_events_waits_only_once(url, monkeypatch):  # noqa: F811
+    monkeypatch.setattr('celadon._aio.notifications.FIRST_BLOCK_S', 0.02)
     kept = []
     async with aio.connect(url) as bus:
         await send(bus, *range(EVENTS))
         async with bus.notifications(prefetch=2) as events:
             async for event in events:
                 kept.append(event)
+                if len(kept) == 3:  # beyond the prefetch
+                    monkeypatch.setattr('celadon._aio.notifications.FIRST_BLOCK_S', PATIENCE_S * 2)
                 if len(kept) == EVENTS:
                     break
         assert await remaining(bus) == [EVENTS - 1]
 
 
 @in_a_loop
-async def test_a_block_that_begins_too_late_warns_once_and_protects_the_later_events(url, caplog):  # noqa: F811
+async def test_a_block_that_begins_too_late_warns_once_and_protects_the_later_events(url, monkeypatch, caplog):  # noqa: F811
     async def book(event):
-        await asyncio.sleep(0.001)
+        await (until(lambda: not count_unsettled(events)) if event.payload == 'first' else asyncio.sleep(0.05))
         with contextlib.suppress(ConnectionError), event.process(requeue=True):
             attempts.append(event.payload)
             if event.payload == 'later' and not event.redelivered:
@@ -166,6 +167,7 @@ async def test_a_block_that_begins_too_late_warns_once_and_protects_the_later_ev
         async for event in events:
             tasks.append(asyncio.create_task(book(event)))
 
+    monkeypatch.setattr('celadon._aio.notifications.FIRST_BLOCK_S', 0.01)
     attempts, tasks = [], []
     async with aio.connect(url) as bus, bus.notifications() as events:
         reader = asyncio.create_task(read(events))

@@ -166,7 +166,7 @@ def test_overdue_slots_follow_the_time_zone_and_catch_up(site):
     last = (datetime.datetime.now(zone) - datetime.timedelta(hours=6)).replace(minute=0, second=0, microsecond=0)
     slots = [(last - datetime.timedelta(days=days)).isoformat() for days in (3, 1, 0)]
     with site.replica('--timezone', zone.key, '--catch-up', '2', '--http', '127.0.0.1:0', schedule=f'0 {last.hour} * * *') as worker:
-        assert worker.wait_for('WORKER-READY').endswith(f'timeout 600 s, no attempt limit, schedule "0 {last.hour} * * *" in Asia/Kolkata')
+        assert worker.wait_for('WORKER-READY').endswith(f'timeout 600 s, max attempts 4, schedule "0 {last.hour} * * *" in Asia/Kolkata')
         rewind_schedule(site.bus, 'ticks', last.timestamp() - 4 * DAY_S)
         done = site.await_notes('done', 2)
         poll(lambda: worker.read_metrics()['schedule_skipped_slots_total{schedule="ticks"}'] == 2, 'the counter')
@@ -256,13 +256,15 @@ def test_a_slot_that_crashes_its_child_fails_only_an_attempt(site):
 
 @pytest.mark.long
 @on_file
-@pytest.mark.parametrize('schedule, stays', [(FAR, False), ('every 100s', True)], ids=['far', 'near'])
-def test_an_idle_child_ends_only_if_the_next_slot_is_far_away(site, schedule, stays):
-    with site.replica('--processes', schedule=schedule):
+@pytest.mark.parametrize('idle_s, stays', [(0.5, False), (600, True)], ids=['long idle', 'briefly idle'])
+def test_a_schedule_keeps_no_child_that_has_been_idle_for_long(site, idle_s, stays):
+    with open(site.folder / 'jobs.py', 'a') as file:
+        file.write(f'\nfrom celadon._worker import children\nchildren.IDLE_S, children.ROUND_S = {idle_s}, 0.05\n')
+    with site.replica('--processes', schedule=FAR):
         site.send_slot()
         child = site.await_notes('done')[0]['pid']
         if stays:
-            time.sleep(3)
+            time.sleep(0.5)
         poll(lambda: os.path.exists(f'/proc/{child}') == stays, "the child's end")
         site.send_slot()
         assert (site.await_notes('done', 2)[1]['pid'] == child) == stays
