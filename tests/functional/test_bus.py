@@ -175,4 +175,14 @@ def test_the_doctor_names_queues_that_nobody_reads_and_what_to_do(file_bus):
 
 def test_who_looks_for_queues_of_rabbitmq_is_told_where():
     done = run_program('bus', 'ls', '--url', 'rabbit://127.0.0.1:1/')
-    assert done.returncode == 64 and 'rabbitmqctl list_queues' in done.stderr
+    assert done.returncode == 64 and 'rabbitmqctl list_queues' in done.stderr and 'doctor' not in done.stderr
+
+
+@pytest.mark.long
+def test_the_hint_of_bus_ls_lists_the_queues_of_rabbitmq(broker):
+    vhost = broker.vhost()
+    with vhost.channel() as channel:
+        channel.queue_declare('orders', durable=True, auto_delete=False)
+    hint = run_program('bus', 'ls', '--url', vhost.url()).stderr.split('`')[1]
+    assert 'orders\t0\t0' in broker.ctl(*hint.replace('VHOST', vhost.name).split()[1:])
+    vhost.delete()
