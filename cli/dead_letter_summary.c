@@ -135,7 +135,19 @@ static void add_count_and_times(cli_table *table, const json_t *row)
         }
 }
 
-static void print_group(cli_table *table, json_t *group, bool json)
+/* A worker's dead letters have neither a route nor an HTTP status. */
+static bool has_routes(json_t *groups)
+{
+        const char *key;
+        json_t *group;
+
+        json_object_foreach (groups, key, group)
+                if (*bridge_json_member(group, "route") || number_of(group, "status") != 0)
+                        return true;
+        return false;
+}
+
+static void print_group(cli_table *table, json_t *group, bool json, bool with_routes)
 {
         json_t *details = json_object_get(group, "details"), *subrow;
         const char *detail;
@@ -147,14 +159,18 @@ static void print_group(cli_table *table, json_t *group, bool json)
                 cli_print_json(stdout, json_incref(group));
                 return;
         }
-        add_foreign(table, bridge_json_member(group, "route"));
+        if (with_routes)
+                add_foreign(table, bridge_json_member(group, "route"));
         add_foreign(table, bridge_json_member(group, "reason"));
-        cli_table_add(table, "%" JSON_INTEGER_FORMAT, number_of(group, "status"));
+        if (with_routes)
+                cli_table_add(table, "%" JSON_INTEGER_FORMAT, number_of(group, "status"));
         add_count_and_times(table, group);
         json_object_foreach (details, detail, subrow) {
-                cli_table_add(table, "%s", "");
+                if (with_routes)
+                        cli_table_add(table, "%s", "");
                 cli_table_add(table, "  of which %s", detail);
-                cli_table_add(table, "%s", "");
+                if (with_routes)
+                        cli_table_add(table, "%s", "");
                 add_count_and_times(table, subrow);
         }
 }
@@ -244,6 +260,7 @@ int cli_summary_print(cli_summary *summary, bool json)
 {
         cel_auto_free json_t **groups = calloc(json_object_size(summary->groups) + 1, sizeof(json_t *));
         json_auto_t *errors = choose_errors(&summary->errors);
+        const bool with_routes = has_routes(summary->groups);
         cli_table table = {0};
         size_t n = 0;
 
@@ -254,9 +271,10 @@ int cli_summary_print(cli_summary *summary, bool json)
                 groups[n++] = json_object_iter_value(at);
         qsort((void *)groups, n, sizeof(json_t *), compare_groups);
         if (!json && n > 0)
-                cli_table_add_heads(&table, "ROUTE REASON >STATUS >COUNT OLDEST NEWEST");
+                cli_table_add_heads(&table, with_routes ? "ROUTE REASON >STATUS >COUNT OLDEST NEWEST"
+                                                        : "REASON >COUNT OLDEST NEWEST");
         for (size_t i = 0; i < n; i++)
-                print_group(&table, groups[i], json);
+                print_group(&table, groups[i], json, with_routes);
         if (!json && n > 0)
                 cli_table_print(&table, stdout);
         if (!json && summary->errors.total > 0)
