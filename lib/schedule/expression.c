@@ -14,20 +14,28 @@
 
 enum { MINUTE_S = 60, HOUR_S = 3600, DAY_S = 86400, EXPRESSION_BYTES = 256, NAME_LETTERS = 3, SUNDAY = 7 };
 
-static const struct field {
-        const char *title, *names;
-        int min, max;
-} fields[CRON_FIELDS_N] = {{"minute", "", 0, 59},
-                           {"hour", "", 0, 23},
-                           {"day of the month", "", 1, 31},
-                           {"month", "janfebmaraprmayjunjulaugsepoctnovdec", 1, 12},
-                           {"day of the week", "sunmontuewedthufrisat", 0, SUNDAY}};
+static const char *const no_names[] = {NULL};
+static const char *const months[] = {"january",  "february", "march",  "april",     "may",
+                                     "june",     "july",     "august", "september", "october",
+                                     "november", "december", NULL};
+static const char *const weekdays[] = {"sunday",   "monday", "tuesday",  "wednesday",
+                                       "thursday", "friday", "saturday", NULL};
 
-static const char *const shorthands[][2] = {{"@hourly", "0 * * * *"},
-                                            {"@daily", "0 0 * * *"},
-                                            {"@weekly", "0 0 * * 0"},
-                                            {"@monthly", "0 0 1 * *"},
-                                            {"@yearly", "0 0 1 1 *"}};
+static const struct field {
+        const char *title;
+        const char *const *names; /* an expression has their first three letters */
+        int min, max;
+} fields[CRON_FIELDS_N] = {{"minute", no_names, 0, 59},
+                           {"hour", no_names, 0, 23},
+                           {"day of the month", no_names, 1, 31},
+                           {"month", months, 1, 12},
+                           {"day of the week", weekdays, 0, SUNDAY}};
+
+static const struct shorthand {
+        const char *name, *cron; /* the name follows an @ */
+} shorthands[] = {{"hourly", "0 * * * *"},  {"daily", "0 0 * * *"},   {"midnight", "0 0 * * *"},
+                  {"weekly", "0 0 * * 0"},  {"monthly", "0 0 1 * *"}, {"yearly", "0 0 1 1 *"},
+                  {"annually", "0 0 1 1 *"}};
 
 CEL_PRINTF(3, 4) static int refuse(char *why, size_t why_bytes, const char *format, ...)
 {
@@ -37,6 +45,12 @@ CEL_PRINTF(3, 4) static int refuse(char *why, size_t why_bytes, const char *form
         vsnprintf(why, why_bytes, format, arguments);
         va_end(arguments);
         return CEL_EINVAL;
+}
+
+/* The rest of `text` after a prefix in any letter case, or NULL. */
+static const char *after_prefix(const char *text, const char *prefix)
+{
+        return strncasecmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
 }
 
 /* --- Typed and pasted text -------------------------------------------------------------------- */
@@ -101,61 +115,122 @@ static int copy_words(const char *title, const char *text, char ret_words[EXPRES
 
 /* --- Cron ------------------------------------------------------------------------------------- */
 
+/* One item of a field's list. */
+typedef struct item {
+        int first, last;
+        long step;
+        bool is_range, has_step;
+} item;
+
 /* Returns -1 for anything but a value of the field. */
 static int read_value(const struct field *f, const char **at)
 {
-        for (const char *name = f->names; *name; name += NAME_LETTERS)
-                if (strncasecmp(*at, name, NAME_LETTERS) == 0) {
+        for (int i = 0; f->names[i]; i++)
+                if (strncasecmp(*at, f->names[i], NAME_LETTERS) == 0) {
                         *at += NAME_LETTERS;
-                        return f->min + (int)(name - f->names) / NAME_LETTERS;
+                        return f->min + i;
                 }
         long value = isdigit((unsigned char)**at) ? strtol(*at, (char **)at, 10) : -1;
         return value >= f->min && value <= f->max ? (int)value : -1;
 }
 
-/* Adds one item of a list to `set`. Returns NULL, or the remedy for a malformed item. */
-static const char *read_item(const struct field *f, const char **at, uint64_t *set)
+/* Returns false for a malformed item. */
+static bool read_item(const struct field *f, const char **at, item *ret_item)
 {
-        int first = f->min, last = f->max;
-        long step = 1;
-        bool is_range = **at == '*';
+        item it = {.first = f->min, .last = f->max, .step = 1, .is_range = **at == '*'};
 
-        if (is_range)
+        if (it.is_range)
                 ++*at;
         else
-                first = last = read_value(f, at);
-        if (!is_range && **at == '-') {
+                it.first = it.last = read_value(f, at);
+        if (!it.is_range && **at == '-') {
                 ++*at;
-                last = read_value(f, at);
-                if (f == &fields[CRON_WEEKDAY] && last == 0 && first > 0)
-                        last = SUNDAY; /* sat-sun */
-                is_range = true;
+                it.last = read_value(f, at);
+                if (f == &fields[CRON_WEEKDAY] && it.last == 0 && it.first > 0)
+                        it.last = SUNDAY; /* sat-sun */
+                it.is_range = true;
         }
-        bool has_step = **at == '/' && isdigit((unsigned char)(*at)[1]);
+        it.has_step = **at == '/' && isdigit((unsigned char)(*at)[1]);
+        if (it.has_step)
+                it.step = strtol(*at + 1, (char **)at, 10);
+        *ret_item = it;
+        return it.first >= 0 && it.last >= 0 && it.step >= 1 && (!**at || **at == ',');
+}
 
-        if (has_step)
-                step = strtol(*at + 1, (char **)at, 10);
-        if (first < 0 || last < 0 || step < 1 || (**at && **at != ','))
-                return "use the forms *, 2, 2-5, */2, 2-6/2 or 2,5";
-        if (has_step && !is_range)
-                return "cron's dialects differ on a step after one value, so write a range before the step, as in 2-6/2";
-        if (last < first)
-                return "cron's dialects differ on a range that wraps around, so write two ranges with a comma";
-        if (step > f->max)
-                return "a step cannot exceed its field, so use the next field, or an interval such as \"every 90m\"";
-        for (long value = first; value <= last; value += step)
-                *set |= UINT64_C(1) << value;
-        return NULL;
+static bool begins_name(const struct field *f, const char *text, size_t letters)
+{
+        for (int i = 0; f->names[i]; i++)
+                if (strncasecmp(text, f->names[i], letters) == 0)
+                        return true;
+        return false;
+}
+
+/* Shorten the names in a field, and replace Quartz's question mark. */
+static void respell_field(const struct field *f, const char *word, char *ret_word)
+{
+        while (*word) {
+                size_t letters = 0;
+
+                while (isalpha((unsigned char)word[letters]))
+                        letters++;
+                if (letters == 0) {
+                        *ret_word++ = *word == '?' ? '*' : *word;
+                        word++;
+                        continue;
+                }
+                const bool is_long = letters > NAME_LETTERS && begins_name(f, word, letters);
+
+                ret_word = mempcpy(ret_word, word, is_long ? NAME_LETTERS : letters);
+                word += letters;
+        }
+        *ret_word = '\0';
+}
+
+static int refuse_malformed_field(const struct field *f, const char *word, char *why, size_t why_bytes)
+{
+        char spelling[EXPRESSION_BYTES];
+
+        respell_field(f, word, spelling);
+        if (strcmp(spelling, word) != 0)
+                return refuse(why, why_bytes, "write \"%s\"", spelling);
+        return refuse(why, why_bytes, "use the forms *, 2, 2-5, */2, 2-6/2 or 2,5");
+}
+
+/* `why` gets only the remedy. */
+static int check_item(const struct field *f, item it, char *why, size_t why_bytes)
+{
+        static const char lone_step[] = "cron's dialects differ on a step after one value, so write";
+        static const char wrap[] = "cron's dialects differ on a range that wraps around, so write";
+        const int end = f == &fields[CRON_WEEKDAY] && it.first < SUNDAY ? SUNDAY - 1 : f->max;
+
+        if (it.step > f->max)
+                return refuse(
+                        why, why_bytes,
+                        "a step cannot exceed its field, so use the next field, or an interval such as \"every 90m\"");
+        if (it.has_step && !it.is_range && it.first == f->min)
+                return refuse(why, why_bytes, "%s \"*/%ld\"", lone_step, it.step);
+        if (it.has_step && !it.is_range)
+                return refuse(why, why_bytes, "%s \"%d-%d/%ld\"", lone_step, it.first, end, it.step);
+        if (it.last < it.first && it.has_step)
+                return refuse(why, why_bytes, "%s two ranges with a comma", wrap);
+        if (it.last < it.first)
+                return refuse(why, why_bytes, "%s \"%d-%d,%d-%d\"", wrap, it.first, end, f->min, it.last);
+        return 0;
 }
 
 static int parse_field(const struct field *f, const char *word, uint64_t *set, char *why, size_t why_bytes)
 {
         for (const char *at = word;; at++) {
-                const char *remedy = read_item(f, &at, set);
+                char remedy[2 * EXPRESSION_BYTES];
+                item it;
+                int r = read_item(f, &at, &it) ? check_item(f, it, remedy, sizeof(remedy))
+                                               : refuse_malformed_field(f, word, remedy, sizeof(remedy));
 
-                if (remedy)
+                if (r < 0)
                         return refuse(why, why_bytes, "the schedule's %s (%d to %d) is \"%s\"; %s", f->title,
                                       f->min, f->max, word, remedy);
+                for (long value = it.first; value <= it.last; value += it.step)
+                        *set |= UINT64_C(1) << value;
                 if (!*at)
                         return 0;
         }
@@ -184,8 +259,8 @@ static int parse_cron(const char *expression, cel__calendar *c, char *why, size_
         if (n != CRON_FIELDS_N)
                 return refuse(
                         why, why_bytes,
-                        "the schedule needs five fields (minute, hour, day, month, weekday), but has %d; write \"0 3 * * *\", or an interval such as \"every 30s\"",
-                        n);
+                        "the schedule needs five fields (minute, hour, day, month, weekday), but has %d; %swrite \"0 3 * * *\", or an interval such as \"every 30s\"",
+                        n, n > CRON_FIELDS_N ? "without seconds, a year or a command, " : "");
         for (int i = 0; i < CRON_FIELDS_N; i++)
                 if (parse_field(&fields[i], words[i], &c->sets[i], why, why_bytes) < 0)
                         return CEL_EINVAL;
@@ -196,19 +271,31 @@ static int parse_cron(const char *expression, cel__calendar *c, char *why, size_
                         why, why_bytes,
                         "the schedule limits both the day of the month and the day of the week, which can mean \"and\" or \"or\"; set one of them to *");
         if (!has_a_date(c))
-                return refuse(why, why_bytes,
-                              "the schedule is never due, because its months have no such day");
+                return refuse(
+                        why, why_bytes,
+                        "the schedule is never due, because its months have no such day; to switch a schedule off, "
+                        "set \"paused: true\" in its route, stop its worker, or remove it from Django's SCHEDULES");
         return 0;
 }
 
-static int parse_shorthand(const char *expression, cel__calendar *c, char *why, size_t why_bytes)
+static const struct shorthand *find_shorthand(const char *name)
 {
         for (size_t i = 0; i < sizeof(shorthands) / sizeof(shorthands[0]); i++)
-                if (strcasecmp(expression, shorthands[i][0]) == 0)
-                        return parse_cron(shorthands[i][1], c, why, why_bytes);
+                if (strcasecmp(name, shorthands[i].name) == 0)
+                        return &shorthands[i];
+        return NULL;
+}
+
+static int parse_shorthand(const char *name, cel__calendar *c, char *why, size_t why_bytes)
+{
+        const struct shorthand *shorthand = find_shorthand(name);
+
+        if (shorthand)
+                return parse_cron(shorthand->cron, c, why, why_bytes);
         return refuse(why, why_bytes,
-                      "the schedule \"%s\" is unknown; use @hourly, @daily, @weekly, @monthly or @yearly",
-                      expression);
+                      "the schedule \"@%s\" is unknown; use @hourly, @daily, @weekly, @monthly or @yearly, "
+                      "or an interval such as \"every 1m\"",
+                      name);
 }
 
 /* --- Intervals -------------------------------------------------------------------------------- */
@@ -257,28 +344,89 @@ static bool has_one_unit(const char *text)
         return unit > text && strlen(unit) == 1 && strchr("smh", *unit);
 }
 
-static int parse_interval(const char *text, cel__calendar *c, char *why, size_t why_bytes)
+static bool is_interval_length(int64_t seconds)
 {
-        const int64_t seconds = read_duration(text);
+        return seconds >= 1 && seconds <= DAY_S;
+}
 
-        if (seconds < 1 || seconds > DAY_S)
+static int refuse_interval(int64_t seconds, char *why, size_t why_bytes)
+{
+        if (!is_interval_length(seconds))
                 return refuse(
                         why, why_bytes,
                         "the schedule's interval must be a whole number with one unit (s, m or h), from 1s to 24h, as in \"every 90m\"; for a longer interval or a time of day, use a cron expression such as \"0 3 * * mon\"");
-        if (has_one_unit(text)) {
-                c->interval_s = seconds;
-                return 0;
-        }
         const int unit_s = seconds % HOUR_S == 0 ? HOUR_S : seconds % MINUTE_S == 0 ? MINUTE_S : 1;
 
         return refuse(
                 why, why_bytes,
-                "the schedule's interval needs a number with one unit (s, m or h); write \"every %" PRId64
+                "an interval is the word \"every\" and a number with one unit (s, m or h); write \"every %" PRId64
                 "%c\"",
                 seconds / unit_s,
                 unit_s == HOUR_S     ? 'h'
                 : unit_s == MINUTE_S ? 'm'
                                      : 's');
+}
+
+static int parse_interval(const char *text, cel__calendar *c, char *why, size_t why_bytes)
+{
+        const int64_t seconds = read_duration(text);
+
+        if (!is_interval_length(seconds) || !has_one_unit(text))
+                return refuse_interval(seconds, why, why_bytes);
+        c->interval_s = seconds;
+        return 0;
+}
+
+/* --- The spellings of other schedulers -------------------------------------------------------- */
+
+/* Such as "@every 1h", "rate(5 minutes)" and "5m". */
+static int check_other_intervals(const char *words, char *why, size_t why_bytes)
+{
+        const char *after_every = after_prefix(words, "@every "), *after_rate = after_prefix(words, "rate(");
+        const char *start = after_every ? after_every : after_rate ? after_rate : words;
+        char duration[EXPRESSION_BYTES];
+
+        snprintf(duration, sizeof(duration), "%.*s", (int)strcspn(start, ")"), start);
+        const int64_t seconds = read_duration(duration);
+
+        return start != words || seconds > 0 ? refuse_interval(seconds, why, why_bytes) : 0;
+}
+
+/* Is the word like "UTC" or "Europe/Berlin", and unlike any field? */
+static bool is_like_zone(const char *word)
+{
+        const char *slash = strchr(word, '/');
+
+        return strcasecmp(word, "UTC") == 0 ||
+               (slash && isalpha((unsigned char)*word) && isalpha((unsigned char)slash[1]));
+}
+
+/* Such as "CRON_TZ=Europe/Berlin 0 8 * * *" and "0 8 * * * Europe/Berlin". */
+static int check_no_zone(const char *words, char *why, size_t why_bytes)
+{
+#define ZONE_REMEDY "the schedule contains a time zone; write \"%.*s\", and set \"timezone\" to \"%.*s\""
+        const char *zone = after_prefix(words, "CRON_TZ=");
+        const char *first_space = strchr(words, ' '), *last_space = strrchr(words, ' ');
+
+        if (!zone)
+                zone = after_prefix(words, "TZ=");
+        if (zone && first_space)
+                return refuse(why, why_bytes, ZONE_REMEDY, EXPRESSION_BYTES, first_space + 1,
+                              (int)(first_space - zone), zone);
+        if (last_space && is_like_zone(last_space + 1))
+                return refuse(why, why_bytes, ZONE_REMEDY, (int)(last_space - words), words, EXPRESSION_BYTES,
+                              last_space + 1);
+        return 0;
+#undef ZONE_REMEDY
+}
+
+static int check_other_spellings(const char *words, char *why, size_t why_bytes)
+{
+        if (find_shorthand(words))
+                return refuse(why, why_bytes, "the schedule \"%s\" lacks an @; write \"@%s\"", words, words);
+        int r = check_other_intervals(words, why, why_bytes);
+
+        return r < 0 ? r : check_no_zone(words, why, why_bytes);
 }
 
 /* --- Calendars -------------------------------------------------------------------------------- */
@@ -294,17 +442,19 @@ int cel__calendar_parse(const char *expression, const char *timezone, cel__calen
                 return CEL_EINVAL;
         snprintf(ret_calendar->description, sizeof(ret_calendar->description), "%s%s%s", words,
                  timezone ? " " : "", zone);
-        const bool is_interval = strncasecmp(words, "every ", strlen("every ")) == 0;
+        const char *interval = after_prefix(words, "every ");
 
-        if (is_interval && timezone)
+        if (interval && timezone)
                 return refuse(why, why_bytes,
                               "an interval has no time zone; remove \"timezone\", or use a cron expression");
-        if (is_interval)
-                return parse_interval(words + strlen("every "), ret_calendar, why, why_bytes);
-        int r = *words == '@' ? parse_shorthand(words, ret_calendar, why, why_bytes)
+        if (interval)
+                return parse_interval(interval, ret_calendar, why, why_bytes);
+        if (check_other_spellings(words, why, why_bytes) < 0)
+                return CEL_EINVAL;
+        int r = *words == '@' ? parse_shorthand(words + 1, ret_calendar, why, why_bytes)
                               : parse_cron(words, ret_calendar, why, why_bytes);
 
-        if (r < 0 || !timezone || strcmp(zone, "UTC") == 0)
+        if (r < 0 || !timezone || strcasecmp(zone, "UTC") == 0)
                 return r;
         return cel__zone_load(zone, &ret_calendar->zone, why, why_bytes);
 }

@@ -41,6 +41,8 @@ TEST(equal_schedules_have_several_spellings)
 {
         static const char *const pairs[][2] = {{"@hourly", "0 * * * *"},
                                                {"@daily", "0 0 * * *"},
+                                               {"@midnight", "0 0 * * *"},
+                                               {"@annually", "0 0 1 1 *"},
                                                {"@weekly", "0 0 * * sun"},
                                                {"@monthly", "0 0 1 * *"},
                                                {"@yearly", "0 0 1 jan *"},
@@ -80,8 +82,9 @@ TEST(pasted_text_reads_like_clean_text)
 
 TEST(a_stored_description_gives_its_calendar)
 {
-        static const char *const descriptions[] = {"every 5m", "@daily", "0 8 * * mon", "@daily UTC",
-                                                   "0 8 * * mon Europe/Berlin"};
+        static const char *const descriptions[] = {"every 5m",      "@daily",
+                                                   "0 8 * * mon",   "@daily UTC",
+                                                   "@midnight utc", "0 8 * * mon Europe/Berlin"};
         cel__calendar c;
 
         for (size_t i = 0; i < sizeof(descriptions) / sizeof(descriptions[0]); i++) {
@@ -118,6 +121,13 @@ TEST(a_refused_expression_names_its_cause)
                 {"0 22-2 * * *", "wraps around"},
                 {"*/90 * * * *", "a step cannot exceed"},
                 {"0 0 30 feb *", "never due"},
+                {"0 0 31 2 *", "to switch a schedule off, set \"paused: true\""},
+                {"0 22-2/2 * * *", "two ranges with a comma"},
+                {"0 8 * * monkey", "use the forms"},
+                {"0 8 * monday *", "use the forms"},
+                {"@every 2d", "1s to 24h"},
+                {"CRON_TZ=UTC", "but has 1"},
+                {"0 8 * * * /usr/bin/report", "without seconds, a year or a command"},
                 {"0 0 31 4,6 *", "never due"},
                 {"0 0 1 * mon", "limits both"},
                 {"0 0 */2 * mon", "limits both"},
@@ -146,6 +156,39 @@ TEST(a_refused_expression_names_its_cause)
 
         for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
                 check_refused((cel_schedule_options){.expression = rows[i][0]}, rows[i][1]);
+}
+
+TEST(the_refusal_of_another_schedulers_spelling_names_a_valid_spelling)
+{
+        /* The expression, the spelling in its refusal, and the expression with that spelling. */
+        static const char *const rows[][3] = {
+                {"@every 1h", "every 1h", "every 1h"},
+                {"@every 1h30m", "every 90m", "every 90m"},
+                {"rate(5 minutes)", "every 5m", "every 5m"},
+                {"30s", "every 30s", "every 30s"},
+                {"daily", "@daily", "@daily"},
+                {"0 8 * * monday", "mon", "0 8 * * mon"},
+                {"0 8 * * Tues-Thursday,sat", "Tue-Thu,sat", "0 8 * * Tue-Thu,sat"},
+                {"0 8 1 march,sept *", "mar,sep", "0 8 1 mar,sep *"},
+                {"0 8 ? * mon", "*", "0 8 * * mon"},
+                {"0/5 * * * *", "*/5", "*/5 * * * *"},
+                {"5/15 * * * *", "5-59/15", "5-59/15 * * * *"},
+                {"0 0 1/2 * *", "*/2", "0 0 */2 * *"},
+                {"0 0 * * mon/2", "1-6/2", "0 0 * * 1-6/2"},
+                {"0 22-2 * * *", "22-23,0-2", "0 22-23,0-2 * * *"},
+                {"0 0 * * fri-mon", "5-6,0-1", "0 0 * * 5-6,0-1"},
+                {"CRON_TZ=Asia/Tokyo 0 8 * * *", "0 8 * * *", "0 8 * * *"},
+                {"TZ=Asia/Tokyo @daily", "@daily", "@daily"},
+                {"0 8 * * mon-fri/2 Asia/Tokyo", "0 8 * * mon-fri/2", "0 8 * * mon-fri/2"}};
+
+        for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+                char remedy[128];
+
+                snprintf(remedy, sizeof(remedy), "write \"%s\"%s", rows[i][1],
+                         strstr(rows[i][0], "Tokyo") ? ", and set \"timezone\" to \"Asia/Tokyo\"" : "");
+                check_refused((cel_schedule_options){rows[i][0], .timezone = "UTC"}, remedy);
+                parsed(rows[i][2]);
+        }
 }
 
 TEST(a_long_expression_is_refused_instead_of_cut)
