@@ -102,6 +102,11 @@ const char *bridge_shown_url(const bridge_target_config *to, size_t *ret_n)
         return url;
 }
 
+size_t bridge_shown_origin_bytes(const char *url)
+{
+        return *url == '/' ? strcspn(url, "?#") : bridge_origin_bytes(url);
+}
+
 const char *bridge_method(const char *name)
 {
         static const char *const methods[] = {"POST", "PUT", "PATCH", "DELETE"};
@@ -121,7 +126,8 @@ static void read_method(bridge_decoder *d, const bridge_schema_field *field, con
 
         if (!bridge_check_text(d, field, node))
                 return;
-        method = bridge_method(node->text);
+        /* bridge_schedule_settle() refuses a GET without a schedule. */
+        method = strcasecmp(node->text, "GET") == 0 ? "GET" : bridge_method(node->text);
         if (strchr(node->text, '{'))
                 bridge_read_template(d, node, BRIDGE_TEMPLATE_WORD, "\"method\"", &to->method_template);
         else if (!method)

@@ -122,6 +122,29 @@ TEST(an_invalid_source_with_a_schedule_gets_one_error)
         }
 }
 
+TEST(a_get_needs_a_schedule_and_has_no_body_to_change)
+{
+        static const char *const cases[][3] = {
+                {"schedule: '@daily'", "", NULL},
+                {"queue: a", "", "needs a \"schedule\""},
+                {"schedule: '@daily'", "cloudevents: structured", "a GET has no body"},
+        };
+
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+                char text[512], errors[TEST_LINES_BYTES];
+
+                snprintf(text, sizeof(text),
+                         START "- {name: a, from: {%s}, to: {url: 'http://api/', method: get, %s}}\n",
+                         cases[i][0], cases[i][1]);
+                cel_auto(bridge_config) *config = test_try_config(text, errors);
+
+                if (cases[i][2])
+                        check_one_error(errors, cases[i][2]);
+                else
+                        CHECK_STR(config->routes[0]->to.method, "GET");
+        }
+}
+
 #define ROUTE(name) "routes:\n- {name: " name ", from: {schedule: every 1s}, " TARGET "}\n"
 
 TEST(a_schedule_refuses_a_name_or_a_transport_that_would_break_its_queues)

@@ -479,7 +479,7 @@ TEST(a_url_is_http_with_a_host_and_without_credentials)
                  "f:4:7: \"url\" has a space or another character that is not allowed in a "
                  "URL; percent-encode it\n"},
                 {TO("{url: 'http://h/', method: GET}"),
-                 "f:4:28: \"method\" is \"GET\"; use POST, PUT, PATCH or DELETE\n"},
+                 "f:4:28: \"method\" is \"GET\", which sends no body, and so needs a \"schedule\"; use POST, PUT, PATCH or DELETE\n"},
                 {TO("{url: 'http://h/{key}', method: DELETE, transform: {drop: [/a]}}"),
                  "f:4:52: \"transform\" applies to the request body, but a DELETE with a placeholder in its URL or headers has no body; remove the setting "
                  "or use another method\n"},
