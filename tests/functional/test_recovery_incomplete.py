@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A dead-letter command on a slow broker is complete, or fails and says that its result is incomplete."""
+"""A dead-letter command on a slow broker or beside arrivals is complete, or fails and says that its result is incomplete."""
 
 import contextlib
+import datetime
 import json
 import struct
 import subprocess
@@ -10,7 +11,7 @@ import pytest
 
 from parts import PATIENCE_S, poll, process, program
 from parts.proxy import AmqpProxy, hold
-from parts.recovery_queue import RecoveryQueue
+from parts.recovery_queue import RecoveryQueue, small_program
 
 pytestmark = pytest.mark.brokers
 
@@ -18,9 +19,10 @@ REPLAY = ['replay', '--rate', '10000']
 OLD = {'x-celadon-reason': 'http_status', 'x-celadon-route': 'model', 'x-celadon-dead-at': '2020-01-01T00:00:00Z'}
 
 
-def deliver_late(proxy, punctual):
-    """All but the first deliveries reach the command only when it has cancelled its consumer. The broker counts none of them as ready."""
-    frames, deliveries = [], []
+def deliver_late(proxy, punctual, counts=None):
+    """All but the first deliveries reach the command only when it has cancelled its consumer, or has since counted the queue `counts` times.
+    The broker counts none of them as ready."""
+    frames, deliveries, counted = [], [], []
 
     def delay(pair, frame, rule):
         if frame.name == 'basic.deliver':
@@ -37,8 +39,17 @@ def deliver_late(proxy, punctual):
             other.cancel()
         return True
 
+    def count(pair, frame, rule):
+        counted.extend([frame] if frames else [])
+        if len(counted) == counts:
+            return release(pair, frame, rule)
+        pair.send('broker', frame.raw)
+        return True
+
     rules = [proxy.at('broker', 'basic.deliver' + part, delay, times=1000) for part in ('', ' header', ' body')]
     rules.append(proxy.at('broker', 'basic.cancel-ok', release, times=1000))
+    if counts:
+        rules.append(proxy.at('broker', 'queue.declare-ok', count, times=1000))
 
 
 def count_too_few(proxy, most):
@@ -57,15 +68,15 @@ def count_too_few(proxy, most):
     proxy.at('broker', 'basic.consume-ok', end)
 
 
-def start(words, *source):
-    return process.spawn([program(), 'bridge', *words, *source, '--json'], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+def start(words, *source, executable=None):
+    return process.spawn([executable or program(), 'bridge', *words, *source, '--json'], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
-def start_with_route(tmp_path, url, queue, words):
+def start_with_route(tmp_path, url, queue, words, **options):
     config = tmp_path / f'{queue.source}.yaml'
     route = {'name': 'model', 'from': {'queue': queue.source}, 'to': {'url': 'http://127.0.0.1:1/'}, 'dead_letter': {'queue': queue.name}}
     config.write_text(json.dumps({'transport': url, 'routes': [route]}))
-    return start(words, config)
+    return start(words, config, **options)
 
 
 def finish(running, is_complete):
@@ -152,3 +163,70 @@ def test_a_command_fails_if_the_broker_has_reported_a_workers_queue_as_empty(bus
         count_too_few(proxy, 0)
         finish(start(words, '--queue', queue.name, '--url', bus.url(port=proxy.port)), is_complete=False)
         assert_ledger(queue, replayed=0)
+
+
+# --- Arrivals with a priority
+
+PURGE = ['dead-letters', 'purge', '--yes', '--match', 'routing_key eq old']
+
+
+def dated(age_s):
+    """In whole seconds, as from a worker."""
+    return {'x-celadon-dead-at': f'{datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s):%Y-%m-%dT%H:%M:%SZ}'}
+
+
+def add_letters(bus, queue, key, count, priority, date):
+    headers = {'x-celadon-reason': 'http_status', 'x-celadon-route': 'model', 'x-celadon-origin-routing-key': key, **date}
+    bus.publish(*[key.encode()] * count, exchange='', key=queue.name, properties={'priority': priority}, **headers)
+
+
+def take_bodies(bus, queue, count):
+    poll(lambda: queue.count(queue.name) == count, f'{count} remaining dead letters')
+    return [message.body for message in bus.empty(queue.name)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('counts', [3, None], ids=['slow', 'stuck'])
+def test_a_purge_that_requeues_looks_behind_arrivals_whose_date_is_too_early(bus, tmp_path, counts):
+    """The broker pauses after the arrivals, of which only the last has a date after the start."""
+    with RecoveryQueue(bus, 'orders', 'classic') as queue, AmqpProxy(bus.broker.port) as proxy:
+        add_letters(bus, queue, 'old', 60, 1, dated(3600))
+        consume = proxy.at('client', 'basic.consume', hold)
+        deliver_late(proxy, punctual=61, counts=counts)
+        started = dated(0)
+        running = start_with_route(tmp_path, bus.url(port=proxy.port), queue, PURGE, executable=small_program())
+        consume.happened.wait_for(1)
+        add_letters(bus, queue, 'new', 60, 9, started)
+        add_letters(bus, queue, 'new', 1, 9, dated(-1))
+        consume.release()
+        purged = finish(running, is_complete=bool(counts))[-1]['purged']
+        assert (purged == 60) == bool(counts)
+        assert take_bodies(bus, queue, 121 - purged) == [b'new'] * 61 + [b'old'] * (60 - purged)
+
+
+@pytest.mark.parametrize('priority, age_s, is_complete', [(9, 0, False), (9, 3600, True), (0, 0, True)], ids=['doubtful', 'old', 'no-priority'])
+def test_a_purge_that_republishes_fails_if_an_arrival_may_have_hidden_a_dead_letter(bus, tmp_path, priority, age_s, is_complete):
+    """The command cannot see the rest of the queue, so only the dates can prove that it has visited no arrival."""
+    with RecoveryQueue(bus, 'orders', 'republished') as queue, AmqpProxy(bus.broker.port) as proxy:
+        add_letters(bus, queue, 'kept', 1, priority, dated(age_s))
+        add_letters(bus, queue, 'old', 2, priority, dated(age_s))
+        first_copy = proxy.at('client', 'basic.publish', hold, containing=queue.name.encode())
+        running = start_with_route(tmp_path, bus.url(port=proxy.port), queue, PURGE)
+        first_copy.happened.wait_for(1)
+        add_letters(bus, queue, 'new', 1, priority, dated(0))
+        first_copy.release()
+        assert finish(running, is_complete)[-1]['purged'] == 2
+        assert sorted(take_bodies(bus, queue, 2)) == [b'kept', b'new']
+
+
+@pytest.mark.parametrize('priority, left', [(9, [b'new', b'old']), (5, [b'new']), (1, [b'new'])], ids=['higher', 'equal', 'lower'])
+def test_a_purge_of_a_named_queue_fails_if_an_undated_arrival_has_pushed_a_dead_letter_back(bus, priority, left):
+    with RecoveryQueue(bus, 'orders', 'classic', of_route=False) as queue, AmqpProxy(bus.broker.port) as proxy:
+        add_letters(bus, queue, 'old', 3, 5, {})
+        consume = proxy.at('client', 'basic.consume', hold)
+        running = start(PURGE, '--queue', queue.name, '--url', bus.url(port=proxy.port))
+        consume.happened.wait_for(1)
+        add_letters(bus, queue, 'new', 1, priority, {})
+        consume.release()
+        finish(running, is_complete=b'old' not in left)
+        assert take_bodies(bus, queue, len(left)) == left

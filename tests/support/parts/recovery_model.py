@@ -174,10 +174,9 @@ class Sequence(contextlib.ExitStack):
         for found, expected in zip(self.queue.by_priority(ids), self.queue.by_priority(candidates)):
             require_equal(what, found, expected[:len(found)])
 
-    def may_miss(self, result, is_mixed=False):
-        """An arrival can take the position of an old dead letter, by its priority or in a mixed queue. The command must then warn."""
-        has_warned = 'may have arrived after' in result.errors or 'may have hidden' in result.errors
-        return has_warned and result.arrived > 0 and (is_mixed or len(self.queue.priorities) > 1)
+    def may_be_hidden(self, result):
+        """An arrival can take the position of an old dead letter by its priority. The command must then fail."""
+        return result.status == 1 and 'may have hidden' in result.errors and result.arrived > 0 and len(self.queue.priorities) > 1
 
     def may_mix_arrivals(self, result, conditions):
         """A pass that republishes puts arrivals between the old dead letters, and the next pass replays that order. The command must then warn."""
@@ -194,7 +193,7 @@ class Sequence(contextlib.ExitStack):
         old = Counter(self.queue.letters[name].status for name in self.queue.ids)
         result = self.run(['dead-letters', 'summary'], conditions)
         counts = Counter({line['status']: line['count'] for line in result.lines})
-        assert result.status == 0 and (old <= counts or self.may_miss(result)), counts
+        assert (result.status == 0 and old <= counts) or self.may_be_hidden(result), counts
         assert counts <= Counter(self.queue.letters[name].status for name in self.queue.ids), counts
         self.follow(result)
 
@@ -202,7 +201,7 @@ class Sequence(contextlib.ExitStack):
         name = self.queue.ids[int(self.random.random() * len(self.queue.ids))]
         result = self.run(['where'], conditions, [name])
         found = [line['key'] for line in result.lines if line['place'] == 'dead_letter']
-        assert found == [name] or (not found and self.may_miss(result)), found
+        assert found == [name] or (not found and self.may_be_hidden(result)), found
         self.follow(result)
 
     def check_selection(self, verb, selection, limit, conditions):
@@ -227,9 +226,10 @@ class Sequence(contextlib.ExitStack):
                      'returned': self.kind == 'republished' and result.arrived > 0}
         if totals.get('end') in has_cause:
             assert has_cause[totals['end']] and result.status != 0
-        elif not result.was_hit:
+        elif not result.was_hit and not self.may_be_hidden(result):
             assert result.status == int(verb == 'show' and not ids)
-            assert len(ids) == limit or set(old) <= set(ids) or self.may_miss(result, is_mixed), f'missed: {set(old) - set(ids)}'
+            has_warned = is_mixed and 'may have arrived after' in result.errors
+            assert len(ids) == limit or set(old) <= set(ids) or has_warned, f'missed: {set(old) - set(ids)}'
         assert not limit or len(ids) <= limit
         if verb in ('replay', 'purge'):
             self.remove(ids)
@@ -245,7 +245,7 @@ class Sequence(contextlib.ExitStack):
         require_equal('replay --file', self.take_replayed(), ids_of(lines))
         result = self.run([*WORDS['purge'], '--file', path], conditions)
         purged, exported = Counter(ids_of(result.lines)), Counter(ids_of(lines))
-        assert (result.status, purged) == (0, exported) or (purged < exported and self.may_miss(result)), purged
+        assert (result.status, purged) == (0, exported) or (purged <= exported and self.may_be_hidden(result)), purged
         self.remove(purged)
         self.follow(result)
 
