@@ -4,6 +4,8 @@
 import json
 import re
 import subprocess
+import zlib
+from collections import Counter
 
 import pytest
 
@@ -68,6 +70,14 @@ def test_events_with_a_renamed_field_become_dead_letters_and_a_replay_delivers_t
     assert numbers(api.requests.items()) == [0, 4] and not bus.empty(DEAD) and not bus.empty('orders')
 
 
+def test_an_event_whose_field_has_become_an_object_or_an_array_is_kept_only_with_the_wanted_value(bus, api, start_bridge):
+    bridge = start_bridge(bridge_config(bus.url(), orders(api, match=PAID))).ready()
+    states = {'paid': {'at': 17}}, [{'name': 'paid'}], {'open': {'at': 17}}, [{'name': 'open'}]
+    publish(bus, *({'n': n, 'state': state} for n, state in enumerate(states)))
+    assert drain(bridge, bus, api) == []
+    assert numbers(bus.take(DEAD, 2)) == [0, 1] and not bus.empty(DEAD) and not bus.empty('orders')
+
+
 def test_a_shared_source_keeps_an_event_that_was_meant_for_its_second_route(bus, api, start_bridge):
     routes = orders(api, match=PAID, on_unmatched='ack'), orders(api, 'refunds', match=['json:/kind eq refund'])
     bridge = start_bridge(bridge_config(bus.url(), *routes)).ready()
@@ -102,6 +112,27 @@ def test_notifications_stay_in_the_queue_of_another_service_unless_the_route_ask
 
     start_bridge(config(shared_queues=True), services=False).ready()
     assert api.requests.get(0).key == 'm'
+
+
+def test_a_compressed_notification_in_an_unknown_character_set_loses_its_token(bus, api, start_bridge):
+    text = '{"message_id": "m", "event_type": "e", "priority": "INFO", "payload": {"city": "Köln"}, "_context_auth_token": %s}'
+    with_token, other = zlib.compress((text % '"hush"').encode('latin-1')), zlib.compress('{"city": "Köln"}'.encode('latin-1'))
+    spring = {'properties': {'content_encoding': 'deflate, latin-1'}}
+    kombu = {'properties': {'content_encoding': 'latin-1'}, 'compression': 'application/x-gzip'}
+    routes = (orders(api), orders(api, 'trusted', {'binding': {'exchange': 'amq.topic', 'queue': 'trusted'}}, to={'context': True}),
+              orders(api, 'nova', {'notifications': {'exchange': 'nova', 'pool': 'nova'}}))
+    bridge = start_bridge(bridge_config(bus.url(), *routes)).ready()
+    for labels in spring, kombu:
+        for queue in 'orders', 'trusted', 'nova':
+            bus.publish(with_token, exchange='', key=queue, **labels)
+    bus.publish(other, exchange='', key='orders', **spring)
+
+    assert [letter.body for letter in bus.take('celadon.dead.nova', 2)] == [with_token] * 2
+    api.requests.wait_for(5)
+    assert bridge.drain() == 0
+    assert Counter((request.path, request.headers.get('content-encoding'), request.body) for request in api.requests.items()) == {
+        ('/orders', None, (text % 'null').encode('latin-1')): 2, ('/orders', 'deflate', other): 1, ('/trusted', 'deflate', with_token): 2}
+    assert {request.headers['content-type'] for request in api.requests.items()} == {'application/json; charset=latin-1'}
 
 
 # --- Request bodies -------------------------------------------------------------------------------
