@@ -43,3 +43,48 @@ TEST(a_timeout_halves_the_window_only_after_slow_responses)
                 CHECK_INT(bridge_control_window(&a.control), took_ms > 100 ? 5 : 16);
         }
 }
+
+/* Requests with `in_flight` in flight succeed for `ms`, each after `took_ms`. Returns whether the route could then send more requests. */
+static bool could_grow_after(api *a, int64_t ms, unsigned in_flight, int64_t took_ms)
+{
+        for (; ms > 0; ms -= took_ms) {
+                bridge_attempts event = {0};
+                bridge_sent sent = bridge_control_send(&a->control, &event, in_flight, a->now);
+
+                pass_ms(a, took_ms);
+                finish(a, &event, &sent, 204, in_flight);
+        }
+        return bridge_slow_start_could_grow(&a->control.slow_start);
+}
+
+TEST(concurrency_could_grow_after_30_s_at_the_ceiling_without_a_queue_at_the_api)
+{
+        api a;
+
+        api_init(&a);
+        CHECK(!could_grow_after(&a, 60000, 15, 100));
+        CHECK(!could_grow_after(&a, 60000, 16, 400));
+        CHECK(!could_grow_after(&a, 29000, 16, 100));
+        CHECK(!could_grow_after(&a, 6000, 15, 100));
+        CHECK(!could_grow_after(&a, 29000, 16, 100));
+        CHECK(could_grow_after(&a, 2000, 16, 100));
+}
+
+TEST(each_failure_except_a_rejection_restarts_the_30_s_at_the_ceiling)
+{
+        static const int statuses[] = {429, 500, 407, 421, TIMEOUT, UNREACHABLE, 422};
+
+        for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
+                bridge_attempts event = {0};
+                api a;
+
+                api_init(&a);
+                CHECK(!could_grow_after(&a, 20000, 16, 100));
+                bridge_sent sent = bridge_control_send(&a.control, &event, 16, a.now);
+
+                pass_ms(&a, 100);
+                finish(&a, &event, &sent, statuses[i], 16);
+                CHECK_INT(could_grow_after(&a, 20000, 16, 100), statuses[i] == 422);
+                CHECK(could_grow_after(&a, 11000, 16, 100));
+        }
+}
