@@ -110,11 +110,13 @@ CASE(the_reply_to_a_caller_that_has_left_is_not_an_error)
                                      .body = "m",
                                      .body_bytes = 1};
         cel_message reply = {.routing_key = request.reply_to, .correlation_id = "1"};
+        const cel_message traced = {.routing_key = suite_name("missing"), .correlation_id = "1"};
         cel_consumer *consumer = consume(s, request.routing_key, 1);
 
         EXPECT_CODE(cel_publish(s->ctx, s->bus, &request, 0), 0);
         settle(receive(s, consumer, "m"), CEL_SETTLE_ACK);
         EXPECT_CODE(cel_publish(s->ctx, s->bus, &reply, 0), 0);
+        EXPECT_CODE(cel_publish(s->ctx, s->bus, &traced, 0), CEL_EUNROUTABLE);
         reply.correlation_id = NULL;
         EXPECT_CODE(cel_publish(s->ctx, s->bus, &reply, 0), CEL_EUNROUTABLE);
         stop(s, consumer);

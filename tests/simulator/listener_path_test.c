@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A listener's failed notifications on their way to QUEUE.dead, with the simulated broker. */
+ * A listener's failed notifications on their way to QUEUE.dead, and the declaration of a missing queue, with the simulated broker. */
 #include "test_site.h"
 
 #include <stdio.h>
@@ -189,4 +189,43 @@ WORLD_TEST(a_listener_without_permissions_leaves_its_failed_notifications_in_the
         cel_transport_close(ctx, reader);
         CHECK_INT(count("events.dead"), -1);
         balance(ctx);
+}
+
+/* --- A queue that a publish has found missing ------------------------------------------------- */
+
+/* How many ms the declaration takes, if the caller has `within_ms`. */
+static int64_t time_declaration(cel_ctx *ctx, const char *name, const char *type, int64_t within_ms)
+{
+        cel_auto(cel_headers) *arguments = NULL;
+        const int64_t began_ms = world_now_ms();
+        CEL_WITHIN_MS(ctx, within_ms);
+
+        CHECK_INT(cel_headers_new(&arguments), 0);
+        CHECK_INT(cel_headers_set_str(arguments, "x-queue-type", type), 0);
+        const cel_queue queue = {.name = name, .durable = true, .arguments = arguments};
+
+        CHECK_INT(cel_transport_declare_queue(ctx, site.bus, &queue), 0);
+        cel_transport_forget_queue(site.bus, &queue);
+        return world_now_ms() - began_ms;
+}
+
+static void find_missing(cel_ctx *ctx, const char *name)
+{
+        CHECK_INT(cel_publish(ctx, site.bus, &(cel_message){.routing_key = name}, 0), CEL_EUNROUTABLE);
+}
+
+WORLD_TEST(only_the_first_declaration_of_a_missing_quorum_queue_waits_until_the_queue_is_saved)
+{
+        find_missing(ctx, "new");
+        CHECK(time_declaration(ctx, "other", "quorum", SECONDS(10)) < 200);
+        CHECK(time_declaration(ctx, "new", "quorum", SECONDS(10)) >= 1000);
+        CHECK(time_declaration(ctx, "new", "quorum", SECONDS(10)) < 200);
+
+        find_missing(ctx, "classic");
+        CHECK(time_declaration(ctx, "classic", "classic", SECONDS(10)) < 200);
+
+        find_missing(ctx, "hasty");
+        const int64_t ms = time_declaration(ctx, "hasty", "quorum", 800);
+
+        CHECK(ms >= 390 && ms < 600);
 }
