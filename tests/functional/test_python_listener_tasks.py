@@ -4,11 +4,12 @@
 import asyncio
 import contextlib
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from parts import PATIENCE_S
-from test_python_acknowledgements import no_garbage_collection, remaining, send, url  # noqa: F401, fixtures
+from test_python_acknowledgements import first, no_garbage_collection, remaining, send, url  # noqa: F401, fixtures
 from test_python_aio import aio, in_a_loop
 from test_python_casts import until
 
@@ -56,6 +57,7 @@ class Program:
 @pytest.fixture(autouse=True)
 def short_quiet_period(monkeypatch):
     monkeypatch.setattr('celadon._aio.notifications.QUIET_S', 0.02)
+    monkeypatch.setattr('celadon._aio.notifications.RECHECK_S', 0.02)
 
 
 async def cancel(*tasks):
@@ -222,3 +224,221 @@ async def test_with_event_in_a_task_decides_its_event(url, monkeypatch, caplog, 
             await until(lambda: len(ended) == len(payloads) and caplog.text.count('was moved to queue notifications.info.dead') == 3)
             await cancel(reader)
         assert (sorted(ended), await remaining(bus)) == (sorted(payloads), [])
+
+
+# --- Kept events
+
+def set_first_wait(monkeypatch, seconds):
+    monkeypatch.setattr('celadon._aio.notifications.FIRST_BLOCK_S', seconds)
+
+
+async def outlast_first_wait(events):
+    """Ends the wait that the test has set to PATIENCE_S, and then outlasts the short timers."""
+    events._end_first_wait()
+    await asyncio.sleep(0.1)
+
+
+@pytest.mark.parametrize('blocks', ['none yet', 'one has ended', 'one has ended in a thread', 'one has begun in the loop body'])
+@in_a_loop
+async def test_a_stop_loses_no_event_that_waits_for_a_paused_consumer(url, monkeypatch, caplog, blocks):  # noqa: F811
+    """The consumer books only the first event. The other events fill the prefetch."""
+    def book(event):
+        with event.process():
+            pass
+
+    async def book_slowly(event):
+        async with event.process():
+            await may_end.wait()
+
+    async def read(events):
+        async for event in events:
+            queue.put_nowait(event)
+            if blocks == 'one has begun in the loop body' and event.payload == 1:
+                tasks.append(asyncio.create_task(book_slowly(queue.get_nowait())))
+                await until(lambda: events._in_blocks)
+
+    set_first_wait(monkeypatch, PATIENCE_S)
+    queue, tasks, may_end = asyncio.Queue(), [], asyncio.Event()
+    async with aio.connect(url) as bus:
+        await send(bus, *range(EVENTS))
+        async with bus.notifications(prefetch=4) as events:
+            reader = asyncio.create_task(read(events))
+            await until(lambda: len(events._held) == 4)
+            if blocks == 'none yet':
+                await asyncio.sleep(0.1)
+                assert queue.qsize() == 4
+            if blocks == 'one has ended in a thread':
+                with ThreadPoolExecutor(1) as pool:
+                    await asyncio.wrap_future(pool.submit(book, queue.get_nowait()))
+            elif not tasks:
+                book(queue.get_nowait())
+            await until(lambda: len(events._held) == 4)
+            await outlast_first_wait(events)
+            await cancel(reader)
+            may_end.set()
+        assert await remaining(bus) == list(range(1, EVENTS))
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize('has_blocks', [False, True])
+@in_a_loop
+async def test_a_batch_that_exceeds_the_prefetch_does_not_stall(url, monkeypatch, has_blocks):  # noqa: F811
+    """The first batch fits, so that its blocks have run before the prefetch is full."""
+    async def read(events):
+        batch = []
+        async for event in events:
+            batch.append(event)
+            if event.payload % 7 == 1:
+                for event in batch:
+                    with event.process() if has_blocks else contextlib.nullcontext():
+                        booked.append(event.payload)
+                batch.clear()
+
+    set_first_wait(monkeypatch, 0.02)
+    booked = []
+    async with aio.connect(url) as bus:
+        await send(bus, *range(23))
+        async with bus.notifications(prefetch=4) as events:
+            reader = asyncio.create_task(read(events))
+            await until(lambda: len(booked) == 23 and not count_unsettled(events))
+            await cancel(reader)
+        assert (booked, await remaining(bus)) == (list(range(23)), [])
+
+
+@in_a_loop
+async def test_a_loop_that_keeps_no_event_never_waits(url, monkeypatch):  # noqa: F811
+    set_first_wait(monkeypatch, PATIENCE_S * 2)
+    async with aio.connect(url) as bus:
+        await send(bus, *range(EVENTS))
+        async with bus.notifications() as events:
+            async for event in events:
+                assert not events._held
+                if event.payload == EVENTS - 1:
+                    break
+        assert await remaining(bus) == [EVENTS - 1]
+
+
+@in_a_loop
+async def test_a_collector_with_a_timeout_waits_for_less_than_that_timeout(url, monkeypatch):  # noqa: F811
+    set_first_wait(monkeypatch, PATIENCE_S * 2)
+    kept = []
+    async with aio.connect(url) as bus:
+        await send(bus, *range(EVENTS))
+        async with bus.notifications(prefetch=2) as events:
+            async for event in events.with_timeout(0.2):
+                if event:
+                    kept.append(event)
+                elif len(kept) == EVENTS:
+                    break
+                else:  # the machine is slow
+                    assert not events._held
+        assert await remaining(bus) == []
+
+
+@in_a_loop
+async def test_a_closing_listener_acknowledges_the_events_of_a_collector(url, monkeypatch):  # noqa: F811
+    set_first_wait(monkeypatch, PATIENCE_S * 2)
+    kept = []
+    async with aio.connect(url) as bus:
+        await send(bus, *range(EVENTS))
+        async for event in bus.notifications():
+            kept.append(event)
+            if len(kept) == EVENTS:
+                break
+        assert await remaining(bus) == [EVENTS - 1]
+
+
+@in_a_loop
+async def test_kept_events_beside_concurrent_blocks_stall_with_a_warning_until_they_are_acknowledged(url, monkeypatch, caplog):  # noqa: F811
+    async def read(events):
+        async for event in events:
+            (kept.append if event.payload else program.start)(event)
+
+    set_first_wait(monkeypatch, 0.01)
+    monkeypatch.setattr('celadon._runtime.loops.PATIENCE_S', 0.05)
+    program, kept = Program(), []
+    program.may_end.set()
+    async with aio.connect(url) as bus:
+        await send(bus, *range(4))
+        async with bus.notifications(prefetch=2) as events:
+            reader = asyncio.create_task(read(events))
+            await until(lambda: '2 of 2 prefetch slots wait for acknowledge()' in caplog.text)
+            assert len(kept) == 2
+            kept[0].acknowledge()
+            await until(lambda: len(kept) == 3)
+            await cancel(reader)
+        assert await remaining(bus) == [2, 3]
+
+
+@in_a_loop
+async def test_the_last_event_is_acknowledged_when_its_task_ends_without_a_block(url, monkeypatch):  # noqa: F811
+    """The loop's variable still refers to that event."""
+    async def ignore(event):
+        await may_end.wait()
+
+    async def read(events):
+        async for event in events:
+            tasks.append(asyncio.create_task(ignore(event) if event.payload else program.book(event)))
+
+    set_first_wait(monkeypatch, PATIENCE_S * 2)
+    program, tasks, may_end = Program(), [], asyncio.Event()
+    program.may_end.set()
+    async with aio.connect(url) as bus, bus.notifications() as events:
+        reader = asyncio.create_task(read(events))
+        await send(bus, 0, 1)
+        await until(lambda: len(tasks) == 2)
+        await asyncio.sleep(0.1)
+        assert count_unsettled(events) == 1
+        may_end.set()
+        await until(lambda: not count_unsettled(events))
+        await cancel(reader)
+
+
+@in_a_loop
+async def test_an_event_that_is_dropped_between_two_loops_is_requeued_once(url):  # noqa: F811
+    """As in a service that starts its loop and its tasks again after a failure."""
+    async def read(events):
+        async for event in events:
+            deliveries.append((event.payload, event.redelivered))
+            if event.payload == 'first':
+                program.start(event)
+            else:
+                kept.append(event)
+
+    program, deliveries, kept = Program(), [], []
+    program.may_end.set()
+    async with aio.connect(url) as bus:
+        await send(bus, 'first', 'dropped')
+        async with bus.notifications(prefetch=1) as events:
+            for count in 2, 3:
+                reader = asyncio.create_task(read(events))
+                await until(lambda: len(deliveries) == count and events._held)
+                await cancel(reader)
+                del reader
+                await until(lambda: not events.is_read())
+                kept.clear()
+                await asyncio.sleep(0)
+            await send(bus, 'last')
+            assert (await first(events)).payload == 'last'
+    assert deliveries == [('first', False), ('dropped', False), ('dropped', True)]
+
+
+@in_a_loop
+async def test_a_batch_that_is_dropped_between_two_loops_is_acknowledged(url, monkeypatch):  # noqa: F811
+    set_first_wait(monkeypatch, PATIENCE_S * 2)
+    booked = []
+    async with aio.connect(url) as bus:
+        await send(bus, *range(12))
+        async with bus.notifications(prefetch=4) as events:
+            while len(booked) < 12:
+                batch = []
+                async for event in events:
+                    batch.append(event)
+                    if len(batch) == 3:
+                        break
+                event.acknowledge()
+                await until(lambda: not events.is_read())
+                booked += [event.payload for event in batch]
+                batch.clear()
+                await asyncio.sleep(0)
+        assert (booked, await remaining(bus)) == (list(range(12)), [])
