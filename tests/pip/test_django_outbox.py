@@ -17,6 +17,7 @@ from parts import PATIENCE_S, FileBus, RabbitMQ, poll
 
 SEED = int(os.environ.get('CELADON_SEED') or random.randrange(10**6))
 KILLS = 20
+TASKS = 4  # of a transaction
 CLAIM_S = 15
 RECORD = '''
     @task
@@ -25,26 +26,30 @@ RECORD = '''
 # Each process is a fork, so that a kill costs no new start of Django.
 KILLED_WEB = '''
     import itertools, random, signal
+    TASKS = int(os.environ['TASKS'])
 
     def request(number, fate):
         with transaction.atomic():
             if fate == 'hook':
                 transaction.on_commit(lambda: int('a faulty hook'))
+            record.enqueue(Order.objects.create(id=number).id)
             savepoint = connection.savepoint()
             with contextlib.suppress(ValueError), transaction.atomic():
-                record.enqueue(Order.objects.create(id=number).id)
+                record.enqueue(Order.objects.create(id=number + 1).id)
                 if fate == 'inner rollback':
                     raise ValueError
             if fate == 'savepoint':
                 connection.savepoint_rollback(savepoint)
+            for later in range(number + 2, number + TASKS):
+                record.enqueue(Order.objects.create(id=later).id)
             if fate == 'rollback':
                 raise ValueError
 
     def serve(first, chance):
-        for number in itertools.count(first):
+        for number in itertools.count(first, TASKS):
             with contextlib.suppress(ValueError):
                 request(number, chance.choice(['commit'] * 6 + ['hook', 'inner rollback', 'savepoint', 'rollback']))
-            if number == first + 3:
+            if number == first + 3 * TASKS:
                 os.write(started, b'.')
 
     chance, (is_started, started) = random.Random(int(os.environ['SEED'])), os.pipe()
@@ -95,9 +100,27 @@ def test_a_task_runs_if_and_only_if_its_order_commits_despite_kills_faulty_hooks
         elif database != 'PostgreSQL':
             site.use_database(stack.enter_context(mariadb() if database == 'MariaDB' else pgbouncer(site.database)))
         stack.enter_context(site.start(WORKERS))
-        web = stack.enter_context(site.spawn_python(KILLED_WEB, SEED=str(SEED), KILLS=str(KILLS)))
+        web = stack.enter_context(site.spawn_python(KILLED_WEB, SEED=str(SEED), KILLS=str(KILLS), TASKS=str(TASKS)))
         assert web.wait_exit(KILLS * PATIENCE_S) == 0 and not web.count('Traceback')
-        check_ledger(site, duplicates_max=KILLS)
+        # A kill repeats one batch. A transaction's first task goes alone, and MariaDB has no batches.
+        check_ledger(site, duplicates_max=KILLS * (1 if database == 'MariaDB' else TASKS - 1))
+
+
+@only_on('6.1')
+def test_on_mariadb_a_transactions_tasks_wait_for_no_other_transaction(site):
+    with mariadb() as database:
+        site.use_database(database)
+        site.python('''
+            rival = connection.copy()
+            rival.set_autocommit(False)
+            connection.cursor().execute('SET innodb_lock_wait_timeout = 1')
+            for number in range(16):  # spread among the ids of the tasks
+                rival.cursor().execute("INSERT INTO celadon_outbox VALUES (%s, 'other', '', 0, 0)", [f'{number:x}'])
+            with transaction.atomic():
+                for number in range(30):
+                    echo.enqueue(number)
+            assert connection.cursor().execute('SELECT id FROM celadon_outbox') == 0''')
+    assert [body['args'] for body in site.take_bodies(QUEUE, 30)] == [[number] for number in range(30)]
 
 
 @contextlib.contextmanager
@@ -162,15 +185,32 @@ def test_a_task_outside_a_transaction_needs_no_query(site):
 
 @only_on('6.1', '5.2')
 def test_before_the_upgrade_step_enqueue_works_but_migrate_and_the_worker_name_the_step(site):
-    site.configure(INSTALLED_APPS=['jobs', site.environment['TASKS_PACKAGE']], TASKS={'default': {'BACKEND': 'celadon.django.Backend'}})
+    site.configure(INSTALLED_APPS=['jobs', site.environment['TASKS_PACKAGE']])
     done = site.run('python3', '-c', PRELUDE + 'with transaction.atomic(): echo.enqueue(); echo.enqueue()')
-    assert done.returncode == 0 and len(site.take_bodies('tasks.default', 2)) == 2
+    assert done.returncode == 0 and len(site.take_bodies(QUEUE, 2)) == 2
     assert done.stderr.count('PUBLISH-NO-OUTBOX') == 1 and "add 'celadon.django.Outbox'" in done.stderr
     assert "Unknown command: 'celadon_worker'" in site.manage('celadon_worker').stderr
     migrate = site.manage('migrate')
     for status, errors in site.fail(WORKERS), (migrate.returncode, migrate.stderr):
         assert status == 1 and 'Traceback' not in errors
-        assert all(words in errors for words in ('celadon.E003', "add 'celadon.django.Outbox'", 'celadon.E004', "set 'tasks.'"))
+        assert all(words in errors for words in ('celadon.E003', "add 'celadon.django.Outbox'"))
+
+
+@only_on('6.1', '5.2')
+def test_without_a_prefix_nothing_runs_and_the_named_prefix_finds_the_stored_tasks(site):
+    site.configure(options={'prefix': 'tasks.'})
+    site.python('''
+        echo.enqueue('in the broker')
+        with contextlib.suppress(ValueError), transaction.atomic():
+            transaction.on_commit(lambda: int('a faulty hook'))
+            echo.enqueue('in the outbox')''')
+    site.configure(TASKS={'default': {'BACKEND': 'celadon.django.Backend'}})
+    for done in site.manage('migrate'), site.manage('celadon_worker'), site.run('python3', '-c', PRELUDE + 'echo.enqueue()'):
+        assert done.returncode == 1 and "'prefix' is missing" in done.stderr and "set 'tasks.'" in done.stderr
+    assert site.count_outbox_rows() == 1
+    site.configure(options={'prefix': 'tasks.'})
+    with site.start(WORKERS):
+        assert sorted(site.await_notes('echo', 2)) == [[['in the broker'], {}], [['in the outbox'], {}]]
 
 
 @only_on('6.1', '5.2')

@@ -144,6 +144,64 @@ def sweep(days): pass
         assert first < last and 'store.schedule.store.tasks.digest' in worker.wait_for('WORKER-RETRY ')
 
 
+TURNS = '''
+    @task
+    def work(name='slot'):
+        note('work', 'begin', name)
+        wait_while_held(f'hold {name}')
+        note('work', 'end', name)'''
+
+
+@only_on('6.1')
+@pytest.mark.parametrize('processes', [None, False])
+def test_with_one_handler_a_queue_and_its_schedule_take_turns(site, last_slot, processes):
+    configure_daily(site, last_slot, {'concurrency': 1, 'processes': processes}, task='jobs.tasks.work')
+    site.extend_tasks(TURNS)
+    for name in 'first', 'slot':
+        (site.folder / f'hold {name}').touch()
+    site.python("for name in 'first', 'second': work.enqueue(name)")
+    with site.start(WORKERS) as worker:
+        site.await_notes('work')
+        make_due(site, worker, last_slot)
+        poll(lambda: site.bus.queue(QUEUE).unacked, 'the delivery of the slot')
+        for name, count in ('first', 1), ('slot', 3):
+            site.await_notes('work', count)
+            time.sleep(0.5)  # in which no other task may begin
+            (site.folder / f'hold {name}').unlink()
+        assert site.await_notes('work', 6) == [[step, name] for name in ('first', 'slot', 'second') for step in ('begin', 'end')]
+        assert worker.stop() == 0
+
+
+@only_on('6.1')
+def test_a_stop_requeues_a_slot_that_waits_for_its_turn(site, last_slot):
+    configure_daily(site, last_slot, {'concurrency': 1}, task='jobs.tasks.work')
+    site.extend_tasks(TURNS)
+    (site.folder / 'hold first').touch()
+    site.python("work.enqueue('first')")
+    with site.start(WORKERS) as worker:
+        site.await_notes('work')
+        make_due(site, worker, last_slot)
+        poll(lambda: site.bus.queue(QUEUE).unacked, 'the delivery of the slot')
+        os.kill(worker.pid, signal.SIGTERM)
+        worker.wait_for('WORKER-STOPPING')
+        (site.folder / 'hold first').unlink()
+        assert worker.wait_exit() == 0 and site.notes('work') == [['begin', 'first'], ['end', 'first']]
+    with site.start(WORKERS):
+        assert site.await_notes('work', 4)[2:] == [['begin', 'slot'], ['end', 'slot']]
+
+
+@only_on('6.1')
+def test_with_more_handlers_a_slot_waits_for_no_task(site, last_slot):
+    configure_daily(site, last_slot, {'concurrency': 2}, task='jobs.tasks.work')
+    site.extend_tasks(TURNS)
+    (site.folder / 'hold long').touch()
+    site.python("for _ in range(2): work.enqueue('long')")
+    with site.start(WORKERS) as worker:
+        site.await_notes('work', 2)
+        make_due(site, worker, last_slot)
+        assert site.await_notes('work', 4)[2:] == [['begin', 'slot'], ['end', 'slot']]
+
+
 # --- Failures
 
 @pytest.mark.parametrize('cause, error', [('fail', 'OSError'), ('crash', 'SIGKILL')])

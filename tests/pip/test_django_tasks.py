@@ -167,6 +167,12 @@ def test_a_mistake_raises_before_the_commit(site):
     assert site.bus.queues() == {}
 
 
+@only_on('6.1', '5.2')
+def test_djangos_variable_lets_an_event_loop_enqueue(site):
+    site.python("async def cell(): echo.enqueue('notebook')\nasyncio.run(cell())", DJANGO_ALLOW_ASYNC_UNSAFE='1')
+    assert site.take_bodies(QUEUE, 1)[0]['args'] == ['notebook']
+
+
 @only_on('6.1')
 def test_without_declare_nothing_creates_the_queue(site):
     site.configure(options={'declare': False})
@@ -294,6 +300,7 @@ def test_an_operator_sees_each_task_by_its_name(site):
         poll(lambda: count('jobs.tasks.fail', 'success') and count('unknown', 'retry') >= 2, 'the retries')
         assert [count('jobs.tasks.echo', 'success'), count('jobs.tasks.fail', 'failure'), count('jobs.tasks.fail', 'retry')] == [2, 1, 2]
         assert [count('jobs.tasks.fail', 'failure', 'shop.limited'), count('unknown', 'success')] == [1, 0]
+        poll(lambda: read_metrics(worker)[f'handled_total{{queue="{QUEUE}"}}'] == 3, 'only the successes')
         metrics = read_metrics(worker)
         assert worker.stop() == 0
     assert metrics[f'task_seconds_bucket{{queue="{QUEUE}",task="jobs.tasks.echo",outcome="success",le="600"}}'] == 2
@@ -484,6 +491,19 @@ def test_a_dropped_persistent_connection_fails_no_task(site):
             poll(lambda: site.bookings()[number] or worker.count('WORKER-HANDLER-FAILED'), 'the task')
             site.postgres.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'postgres' AND pid <> pg_backend_pid()")
     assert site.bookings() == {1: 1, 2: 1}
+
+
+@only_on('6.1')
+def test_a_connection_that_is_dropped_before_a_tasks_first_query_fails_no_task(site):
+    site.configure(options={'concurrency': 1}, DATABASES={'default': site.database | {'CONN_MAX_AGE': None}})
+    (site.folder / 'hold').touch()
+    site.python('for number in 1, 2, 3: book.enqueue(Order.objects.create(id=number).id, held=number == 3)')
+    with site.start(WORKERS) as worker:
+        site.await_notes('held')
+        site.postgres.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = 'postgres' AND pid <> pg_backend_pid()")
+        (site.folder / 'hold').unlink()
+        poll(lambda: site.bookings()[3] or worker.count('WORKER-HANDLER-FAILED'), 'the task')
+    assert site.bookings() == {1: 1, 2: 1, 3: 1}
 
 
 WEB = '''
