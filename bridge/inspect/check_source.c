@@ -52,12 +52,12 @@ static void judge_consumers(const bridge_looking *l, const bridge_queue_use *use
         else if (consumers > 1)
                 bridge_find(
                         l->findings, BRIDGE_WRONG,
-                        "route \"%s\": queue \"%s\" has %u consumers and no single active consumer, so events are delivered out of order: run one bridge until the queue is declared again with x-single-active-consumer",
+                        "route \"%s\": queue \"%s\" has %u consumers and no single active consumer, so events are delivered out of order: stop the other consumers until the queue is declared again with x-single-active-consumer",
                         use->route->name, use->name, consumers);
         else
                 bridge_find(
                         l->findings, BRIDGE_RISK,
-                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer would break the order: follow \"Adding a single active consumer\" in the manual (operations/rabbitmq.md)",
+                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer that takes no turns would break the order: follow \"Adding a single active consumer\" in the manual (operations/rabbitmq.md)",
                         use->route->name, use->name);
 }
 
@@ -71,7 +71,7 @@ static void judge_declaration(const bridge_looking *l, const bridge_queue_use *u
             json_object_get(queue, "arguments") && !bridge_has_single_active_consumer(queue))
                 bridge_find(
                         l->findings, BRIDGE_RISK,
-                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer would break the order; route \"%s\" does not change an existing queue: move to a new queue, as in the manual (operations/rabbitmq.md)",
+                        "route \"%s\": queue \"%s\" has no single active consumer, so a second consumer that takes no turns would break the order; route \"%s\" does not change an existing queue: move to a new queue, as in the manual (operations/rabbitmq.md)",
                         use->route->name, use->name, declaration.route);
 }
 
@@ -116,27 +116,12 @@ static bool is_transient_exchange(const json_t *exchange)
         return json_is_false(json_object_get(exchange, "durable"));
 }
 
-/* The type of an exchange that RabbitMQ declares in each virtual host, or NULL. */
-static const char *builtin_exchange_type(const char *name)
-{
-        static const struct {
-                const char *name, *type;
-        } builtins[] = {
-                {"amq.direct", "direct"}, {"amq.fanout", "fanout"}, {"amq.headers", "headers"},
-                {"amq.match", "headers"}, {"amq.topic", "topic"},   {"amq.rabbitmq.trace", "topic"},
-        };
-
-        for (size_t i = 0; i < sizeof(builtins) / sizeof(builtins[0]); i++)
-                if (strcmp(builtins[i].name, name) == 0)
-                        return builtins[i].type;
-        return NULL;
-}
-
 bridge_exchange *bridge_look_up_exchange(bridge_looking *l, const char *name)
 {
         bridge_exchange *exchange = bridge_exchange_hold(&l->exchanges, name);
         const json_t *reported = json_object_get(l->view.exchanges_named, name);
-        const char *type = reported ? bridge_json_member(reported, "type") : builtin_exchange_type(name);
+        const char *type = reported ? bridge_json_member(reported, "type")
+                                    : bridge_builtin_exchange_type(name);
 
         if (exchange && type && l->is_rabbit) {
                 exchange->facts.state = BRIDGE_EXCHANGE_EXISTS;

@@ -83,6 +83,21 @@ bool bridge_exchange_is_missing(const bridge_exchange *exchange)
 
 /* --- The probe -------------------------------------------------------------------------------- */
 
+const char *bridge_builtin_exchange_type(const char *name)
+{
+        static const struct {
+                const char *name, *type;
+        } builtins[] = {
+                {"amq.direct", "direct"}, {"amq.fanout", "fanout"}, {"amq.headers", "headers"},
+                {"amq.match", "headers"}, {"amq.topic", "topic"},   {"amq.rabbitmq.trace", "topic"},
+        };
+
+        for (size_t i = 0; i < sizeof(builtins) / sizeof(builtins[0]); i++)
+                if (strcmp(builtins[i].name, name) == 0)
+                        return builtins[i].type;
+        return NULL;
+}
+
 /* Redeclare the existing exchange as a topic exchange. The broker names the first setting that differs, and compares the type first, then the
  * durability. */
 static int compare_exchange(const bridge_looker *l, const char *name, bool expects_durable,
