@@ -27,7 +27,8 @@ typedef struct bridge_resubscriber {
 /* Count one second, and decide whether the route resubscribes now. */
 bridge_resubscribe_cause bridge_resubscriber_tick(bridge_resubscriber *r, cel_notification_backlog backlog);
 
-/* Start the task that ticks an ordered route until its source stops. The task also logs a stall at mem_max.
+/* Start the task that ticks an ordered route until its source stops. The task also logs a stall at mem_max, and ends a consumer that has
+ * lost its turn.
  * Errors: as cel_spawn(). */
 int bridge_resubscriber_start(cel_ctx *ctx, const bridge_route *route);
 
