@@ -21,6 +21,7 @@ class Api(FaultServer):
         self.throttled = set()  # ids of the events whose requests get HTTP 429, unless a request also has a duplicate
         self.retry_after = lambda: 1  # decides the seconds for each HTTP 429
         self.script = None  # replaces all these rules: returns the status and any Retry-After for the ids of a request
+        self.success = 200  # the status of a success
         self.body = lambda ids: b'ok'  # decides the body of the response for the ids of a request
         self.hangs = lambda ids: False  # decides for the ids of a request whether the request gets no response
         self._accounts = accounts
@@ -43,7 +44,7 @@ class Api(FaultServer):
         for status, affected in (400, self.rejected), (409, self.duplicates), (429, self.throttled), (500, self.failing):
             if affected.intersection(ids):
                 return status
-        return 500 if self.fails() else 200
+        return 500 if self.fails() else self.success
 
     def _choose_response(self, ids):
         if self.script:
@@ -64,7 +65,7 @@ class Api(FaultServer):
                 self._allowed[account] -= 1
                 status, retry_after = self._choose_response(ids)
                 self.failing.difference_update(ids)
-                if status == 200 or (status == 409 and len(ids) == 1):
+                if status == self.success or (status == 409 and len(ids) == 1):
                     for event_id in ids:
                         account.record_delivery(event_id)
             visit.answer(request, status, f'Retry-After: {retry_after}\r\n' if retry_after else '', self.body(ids))

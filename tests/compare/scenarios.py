@@ -67,6 +67,21 @@ def plain_route(trial):
 
 
 @scenario
+def empty_responses(trial):
+    """the same route, whose API returns 204"""
+    trial.api.success, trial.api.body = 204, lambda ids: b''
+    plain_route(trial)
+
+
+@scenario
+def json_responses(trial):
+    """the same route, whose API returns 200 with a record of 1 KB; the record has no id that would end the search for a refusal"""
+    record = json.dumps({f'field_{number}': 'x' * 35 for number in range(20)}).encode()
+    trial.api.body = lambda ids: record
+    plain_route(trial)
+
+
+@scenario
 def default_binding(trial):
     """the same transient events in the queue that a binding declares by default: a classic queue up to 0.16, then a quorum queue"""
     orders = trial.account('orders', declare=False)
