@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "bridge/route/admission.h"
 
+#include "bridge/route/message_properties.h"
 #include "bridge/route/test_route.h"
 
 #include <string.h>
@@ -11,7 +12,7 @@ typedef struct situation {
         int64_t backoff_ms, held_ms, retry_after_ms;
         unsigned retries_waiting, redeliveries;
         bool has_slot, is_quick, has_turn, is_approximate, is_shared, is_ordered, is_acknowledged_call;
-        bool is_paused, is_stopping, is_skipped, has_expired;
+        bool is_paused, is_stopping, is_skipped, has_expired, has_eta, is_too_large;
 } situation;
 
 static const situation situations[] = {
@@ -32,6 +33,11 @@ static const situation situations[] = {
         {"park shared 2001 ages 0", .backoff_ms = 2000, .is_shared = true},
         {"wait rate 8000", .backoff_ms = 8000, .has_turn = true, .is_shared = true, .retries_waiting = 8},
         {"wait retry 60000", .backoff_ms = 90000, .is_ordered = true, .retries_waiting = 8},
+
+        {"wait eta 2000", .backoff_ms = 2000, .has_eta = true, .has_slot = true, .retries_waiting = 7},
+        {"park eta 2001 ages 0", .backoff_ms = 2000, .has_eta = true, .retries_waiting = 8},
+        {"park eta 90001 ages 0", .backoff_ms = 90000, .has_eta = true},
+        {"wait eta 5000", .backoff_ms = 90000, .has_eta = true, .is_too_large = true},
 
         {"wait breaker 3000", .retry_after_ms = 3000},
         {"park breaker 30001 ages 0", .retry_after_ms = 30000},
@@ -102,6 +108,12 @@ static void check_situation(const situation *s)
 
         if (s->is_quick)
                 d.wait.quick_until = d.wait.not_before;
+        if (s->has_eta) {
+                d.wait.delay = BRIDGE_DELAY_ETA;
+                d.attempts.history.last_failed = (cel_time){0};
+        }
+        if (s->is_too_large)
+                d.wait.hold = BRIDGE_HOLD_ALWAYS;
         if (s->is_ordered) {
                 config.flow.order = BRIDGE_ORDER_KEY;
                 d.wait.hold = BRIDGE_HOLD_ALWAYS;
@@ -119,4 +131,28 @@ TEST(each_situation_has_its_decision)
 {
         for (size_t i = 0; i < sizeof(situations) / sizeof(situations[0]); i++)
                 check_situation(&situations[i]);
+}
+
+/* The wait at 2027-01-01T00:00:00Z. `task` NULL: the message lacks that header. */
+static int64_t eta_wait_ms(const char *task, const char *eta)
+{
+        cel_auto(cel_headers) *headers = NULL;
+
+        CHECK_INT(cel_headers_new(&headers), 0);
+        CHECK_INT(cel_headers_set_str(headers, "eta", eta), 0);
+        if (task)
+                CHECK_INT(cel_headers_set_str(headers, "task", task), 0);
+        return bridge_eta_wait_ms(&(cel_message){.headers = headers}, INT64_C(1798761600000));
+}
+
+TEST(only_a_celery_task_with_a_valid_future_eta_waits)
+{
+        CHECK_INT(eta_wait_ms("shop.paid", "2027-01-01T00:00:05.000001+00:00"), 5001);
+        CHECK_INT(eta_wait_ms("shop.paid", "2027-01-01T01:00:05+01:00"), 5000);
+        CHECK_INT(eta_wait_ms("shop.paid", "2027-01-01T00:00:05"), 5000);
+        CHECK_INT(eta_wait_ms("shop.paid", "9999-12-31T23:59:59+00:00"), INT64_C(30) * 24 * 3600 * 1000);
+        CHECK_INT(eta_wait_ms("shop.paid", "2026-12-31T23:59:59+00:00"), 0);
+        CHECK_INT(eta_wait_ms("shop.paid", "tomorrow"), 0);
+        CHECK_INT(eta_wait_ms(NULL, "2027-01-01T00:00:05+00:00"), 0); /* such as a parcel's arrival */
+        CHECK_INT(bridge_eta_wait_ms(&(cel_message){0}, 0), 0);
 }
