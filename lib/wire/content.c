@@ -87,15 +87,15 @@ static bool decode_timestamp(property_decoder *decoder, cel_message *message)
         return !message->has_timestamp || cel__read_u64(&decoder->reader, &message->timestamp);
 }
 
-/* Properties stand in the order of their flags, from the highest bit down. Bit 0 announces more flags: of
- * properties that do not exist. */
+/* Properties stand in the order of their flags, from the highest bit down. The two lowest bits stand for properties that do not exist.
+ * RabbitMQ ignores these bits, so the other properties are still read. */
 static int decode_properties(property_decoder *decoder, cel__content *content)
 {
         cel_message *message = &content->message;
         const char *cluster_id;
         int r;
 
-        if (!cel__read_u16(&decoder->reader, &decoder->flags) || (decoder->flags & 3))
+        if (!cel__read_u16(&decoder->reader, &decoder->flags))
                 return CEL_EDECODE;
         if (!decode_string(decoder, AMQP_BASIC_CONTENT_TYPE_FLAG, &message->content_type) ||
             !decode_string(decoder, AMQP_BASIC_CONTENT_ENCODING_FLAG, &message->content_encoding))
@@ -114,7 +114,7 @@ static int decode_properties(property_decoder *decoder, cel__content *content)
             !decode_string(decoder, AMQP_BASIC_APP_ID_FLAG, &message->app_id) ||
             !decode_string(decoder, AMQP_BASIC_CLUSTER_ID_FLAG, &cluster_id))
                 return CEL_EDECODE;
-        return decoder->reader.left == 0 ? 0 : CEL_EDECODE;
+        return decoder->reader.left == 0 && !(decoder->flags & 3) ? 0 : CEL_EDECODE;
 }
 
 int cel__content_announced(const cel__frame *header, uint64_t *ret_body_bytes)
@@ -134,7 +134,6 @@ int cel__content_new_from_header(const cel__frame *header, size_t body_bytes_max
         cel__reader properties;
         uint64_t body_bytes;
         size_t room;
-        int r;
 
         if (!split_header(header, &body_bytes, &properties))
                 return CEL_EPROTO;
@@ -150,9 +149,7 @@ int cel__content_new_from_header(const cel__frame *header, size_t body_bytes_max
 
         property_decoder decoder = {.reader = properties, .text = content->text};
 
-        r = decode_properties(&decoder, content);
-        if (r < 0)
-                return r;
+        content->lacks_properties = decode_properties(&decoder, content) < 0;
         if (body_bytes == 0)
                 content->body = (uint8_t *)memset(content->text + properties.left, 0, 1);
         content->message.exchange = content->exchange;

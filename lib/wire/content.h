@@ -6,8 +6,8 @@
  *     while (r == 0)                                   // 1: complete
  *             … next frame …  r = cel__content_add_body(content, &frame);
  *
- * What a publisher may have put into a message is no violation of the protocol: such a message is refused
- * alone (CEL_EDECODE, CEL_ETOOBIG) and the connection goes on, else one hostile message could stop every
+ * What a publisher may have put into a message is no violation of the protocol: such a message is marked, or refused
+ * alone (CEL_ETOOBIG), and the connection goes on, else one hostile message could stop every
  * consumer that it is given to. */
 #ifndef CEL_WIRE_CONTENT_H
 #define CEL_WIRE_CONTENT_H
@@ -19,6 +19,7 @@ typedef struct cel__content {
         cel_message message; /* all it points to is in here, except `queue`, which is the caller's to set */
         uint64_t body_bytes; /* as announced; message.body_bytes is what has arrived */
         bool lacks_headers; /* some headers were malformed, nested too deeply or too large, and are left out */
+        bool lacks_properties; /* some properties were malformed or unknown, and are left out */
 
         /* The rest is for content.c only. */
         cel_headers headers;
@@ -31,10 +32,9 @@ typedef struct cel__content {
 } cel__content;
 
 /* Begin a message with its content header frame. Returns 1 when the message is complete because its body is
- * empty, else 0. String properties end at a zero byte; cluster-id is dropped; an unknown property is refused.
+ * empty, else 0. String properties end at a zero byte; cluster-id is dropped.
  * Owns:   *ret_content is yours. It does not refer to the frame.
- * Errors: CEL_EPROTO (not a content header of class basic), CEL_EDECODE (its properties), CEL_ETOOBIG (the
- *         body is over `body_bytes_max`), CEL_ENOMEM. */
+ * Errors: CEL_EPROTO (not a content header of class basic), CEL_ETOOBIG (the body is over `body_bytes_max`), CEL_ENOMEM. */
 int cel__content_new_from_header(const cel__frame *header, size_t body_bytes_max, cel__content **ret_content);
 
 /* How many bytes of body follow a content header: to step over the body of a message that was refused.
