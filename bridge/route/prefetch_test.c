@@ -85,3 +85,34 @@ TEST(the_prefetch_key_sets_the_count_whatever_the_concurrency_and_the_rate)
         CHECK_INT(bridge_intake_for(&route, 14).prefetch, 5000);
         CHECK_INT(bridge_intake_for(&route, 14).hands, BRIDGE_PREFETCH_MAX);
 }
+
+TEST(a_reload_keeps_the_count_only_while_a_quorum_queues_route_holds_more_than_the_new_count)
+{
+        bridge_route_config before = {.from = {.kind = BRIDGE_FROM_QUEUE, .queue = (char *)"q"},
+                                      .concurrency = 16,
+                                      .hold_ms_max = 60000,
+                                      .flow = {.order = BRIDGE_ORDER_KEY, .prefetch = 100}};
+        bridge_route_config after = before;
+        bridge_inlet inlet = {.outlasts = BRIDGE_OUTLASTS_ALL};
+        bridge_lanes *lanes = &(bridge_lanes){0};
+        bridge_route old = {.config = &before, .lanes = lanes, .source = {.inlets = &inlet, .inlets_n = 1}};
+        bridge_route route = {.config = &after, .lanes = lanes};
+
+        old.meter.in_hand = 11;
+        CHECK_INT(bridge_prefetch_to_keep(&old, &route), 0);
+        after.flow.prefetch = 10;
+        CHECK_INT(bridge_prefetch_to_keep(&old, &route), 100);
+        after.flow.rate_per_second = 0.01;
+        CHECK_INT(bridge_prefetch_to_keep(&old, &route), 0);
+        after.flow.rate_per_second = 0;
+        inlet.outlasts = BRIDGE_OUTLASTS_PERSISTENT;
+        CHECK_INT(bridge_prefetch_to_keep(&old, &route), 0);
+        inlet.outlasts = BRIDGE_OUTLASTS_ALL;
+        old.meter.in_hand = 10;
+        CHECK_INT(bridge_prefetch_to_keep(&old, &route), 0);
+
+        /* The next reload comes before the route consumes. */
+        route.kept_prefetch = 100;
+        CHECK_INT(bridge_intake_for(&route, 1).prefetch, 100);
+        CHECK_INT(bridge_prefetch_to_keep(&route, &route), 100);
+}

@@ -2,6 +2,7 @@
 #include "test.h"
 #include "wire/topic.h"
 
+#include <jansson.h>
 #include <string.h>
 
 TEST(a_key_without_wildcards_matches_itself_only)
@@ -50,6 +51,39 @@ TEST(a_wildcard_within_a_word_is_a_letter)
         CHECK(topic_matches("a*", "a*"));
         CHECK(!topic_matches("#a.b", "a.b"));
         CHECK(topic_matches("#a.b", "#a.b"));
+}
+
+TEST(a_list_of_keys_matches_the_routing_key_or_a_key_of_cc)
+{
+        char *const keys[] = {(char *)"order.*", (char *)"refund", NULL};
+        static const char *const names[] = {"CC", "x-celadon-origin-cc"};
+
+        CHECK(topic_keys_match(keys, "order.paid", NULL));
+        CHECK(topic_keys_match(keys, "refund", NULL));
+        CHECK(!topic_keys_match(keys, "audit", NULL));
+        for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+                cel_auto(cel_headers) *headers = NULL;
+                json_auto_t *further = json_pack("[s, i]", "other", 7);
+
+                CHECK_INT(cel_headers_new(&headers), 0);
+                CHECK_INT(cel_headers_set_str(headers, names[i], "refund"),
+                          0); /* RabbitMQ routes only by an array */
+                CHECK(!topic_keys_match(keys, "audit", headers));
+                CHECK_INT(cel_headers_set_json(headers, names[i], further), 0);
+                CHECK(!topic_keys_match(keys, "audit", headers));
+                json_array_append_new(further, json_string("order.sent"));
+                CHECK_INT(cel_headers_set_json(headers, names[i], further), 0);
+                CHECK(topic_keys_match(keys, "audit", headers));
+        }
+}
+
+TEST(only_a_wildcard_or_a_second_key_suggests_a_filter)
+{
+        CHECK(!topic_keys_are_filter((char *[]){(char *)"orders", NULL}));
+        CHECK(!topic_keys_are_filter((char *[]){(char *)"", NULL}));
+        CHECK(topic_keys_are_filter((char *[]){(char *)"order.*", NULL}));
+        CHECK(topic_keys_are_filter((char *[]){(char *)"order.#", NULL}));
+        CHECK(topic_keys_are_filter((char *[]){(char *)"a", (char *)"b", NULL}));
 }
 
 /* The plain recursive definition, exponential, as the oracle; on words of one letter. */
