@@ -278,6 +278,26 @@ TEST(a_filter_wants_all_that_it_names)
         CHECK(!passes((bridge_letter_filter){.until_ms = NOON_MS + 250}));
 }
 
+TEST(a_workers_limit_is_a_reason_whatever_the_error_says)
+{
+        static const char *const rows[][3] = {{"attempts", "max_attempts", "delivery_limit"},
+                                              {"deliveries", "delivery_limit", "max_attempts"}};
+
+        for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+                cel_auto(cel_headers) *headers = NULL;
+                bridge_letter letter;
+
+                CHECK_INT(cel_headers_new(&headers), 0);
+                CHECK_INT(cel_headers_set_str(headers, "x-celadon-reason", "rejected"), 0);
+                CHECK_INT(cel_headers_set_str(headers, "x-celadon-exhausted", rows[i][0]), 0);
+                CHECK_INT(cel_headers_set_str(headers, "x-celadon-error", "any wording"), 0);
+                CHECK_INT(bridge_letter_init(&letter, &(cel_message){.headers = headers}), 0);
+                CHECK(bridge_letter_passes(&(bridge_letter_filter){.reason = rows[i][1]}, &letter));
+                CHECK(!bridge_letter_passes(&(bridge_letter_filter){.reason = rows[i][2]}, &letter));
+                bridge_letter_fini(&letter);
+        }
+}
+
 TEST(what_is_no_dead_letter_passes_no_filter)
 {
         bridge_letter letter;
