@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Nothing is lost and nothing mixed up of the requests that become messages, whoever is killed."""
 
+import contextlib
+import http.client
 import os
 
 import pytest
 
 from parts import bridge_config, entry_config, process
 from parts.senders import Senders
+from parts.waiting import PATIENCE_S
 
 REQUESTS = int(os.environ.get('CELADON_REQUESTS', '4000'))
 KILLS = int(os.environ.get('CELADON_KILLS', '2'))
@@ -64,3 +67,29 @@ def test_nobody_gets_the_answer_to_another_call_whoever_dies(restartable_broker,
     assert [bridge.ready().drain() for bridge in bridges] == [0, 0]
     note(f'{count:,} calls, {senders.tries - count:,} tried again, {len(api.requests) - count:,} made more than once')
     assert senders.stored == senders.ids and not senders.mixed_up
+
+
+@pytest.mark.brokers
+def test_of_two_requests_with_equal_ids_and_bodies_only_the_routed_one_gets_202(bus, ask):
+    """The broker returns a message without its delivery tag, before the quorum queue has confirmed the earlier message."""
+    with bus.channel() as channel:
+        channel.exchange_declare('regions', 'headers', durable=True, auto_delete=False)
+        channel.queue_declare('eu', durable=True, auto_delete=False, arguments={'x-queue-type': 'quorum'})
+        channel.queue_bind('eu', 'regions', arguments={'region': 'eu'})
+    to = {'exchange': 'regions', 'routing_key': 'order', 'headers': {'region': '{path.region}'}, 'properties': {'message_id': '{json:/id}'}}
+    bridge, _ = ask(bus.url(), {'name': 'regions', 'from': {'http': '/regions/{region}'}, 'to': to})
+    port = int(bridge.wait_log('BRIDGE-HTTP').text.rpartition(':')[2])
+    statuses = {'eu': set(), 'nowhere': set()}
+
+    with contextlib.ExitStack() as stack:
+        connections = {region: stack.enter_context(contextlib.closing(http.client.HTTPConnection('127.0.0.1', port, timeout=PATIENCE_S)))
+                       for region in statuses}
+        for number in range(20):
+            for region, connection in connections.items():
+                connection.request('POST', f'/regions/{region}', b'{"id": "%d"}' % number, {'Content-Type': 'application/json'})
+            for region, connection in connections.items():
+                response = connection.getresponse()
+                response.read()
+                statuses[region].add(response.status)
+    assert statuses['eu'] == {202} and 202 not in statuses['nowhere']
+    assert [message.properties['message_id'] for message in bus.take('eu', 20)] == [str(number) for number in range(20)]

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The retry policy with a real broker and a real API. `make weather` has its timing."""
 
+import pytest
+
 from oracle import notification
 from parts import Admin, bridge_config, route
 from parts.api import Gate
@@ -49,3 +51,36 @@ def test_events_that_wait_for_a_retry_do_not_lower_the_concurrency(bus, api, sta
 
     api.requests.wait_for_each({f'id-{number}' for number in range(6)}, lambda request: request.key)
     gate.answer(200, 200, 200, 200)
+
+
+# --- Retry-After ---
+
+def refuse_first_event(bus, api, start_bridge, response, **settings):
+    """The API gets ten events one after the other, and refuses only the first request."""
+    responses = [response]
+    api.respond = lambda request: responses.pop() if responses else 200
+    bridge = start_bridge(bridge_config(bus.url(), route(api.url, concurrency=1, **settings))).ready()
+    bus.publish(*(notification(number) for number in range(10)))
+    return bridge
+
+
+@pytest.mark.parametrize('bus', ['file'], indirect=True)
+def test_a_locked_record_does_not_pause_the_other_events(bus, api, start_bridge):
+    bridge = refuse_first_event(bus, api, start_bridge, (503, {'Retry-After': '600'}))
+
+    api.answered.wait_for(10)
+    assert bridge.drain() == 0
+    assert [request.key for request in api.requests.items()] == [f'id-{number}' for number in range(10)]
+    assert bridge.lines('BRIDGE-ROUTE-OPEN') == []
+    assert bus.queue('celadon.park.delay.10m').ready == 1
+
+
+@pytest.mark.parametrize('bus', ['file'], indirect=True)
+@pytest.mark.parametrize('status, headers, settings', [
+    (429, {}, {}), (503, {'RateLimit-Remaining': '0'}, {}), (503, {'X-RateLimit-Remaining': '0'}, {}), (503, {}, {'max_age': '23h'})])
+def test_a_retry_after_that_may_concern_all_events_gets_no_early_request(bus, api, start_bridge, status, headers, settings):
+    bridge = refuse_first_event(bus, api, start_bridge, (status, {'Retry-After': '0.5', **headers}), **settings)
+
+    refused, following = api.answered.wait_for(2)[:2]
+    assert following.arrived - refused.arrived >= 0.49
+    assert 'Retry-After' in bridge.wait_log('BRIDGE-ROUTE-OPEN').text

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 
 import pytest
 import yaml
@@ -110,6 +111,19 @@ def test_nestjs_and_celery_consume_the_envelopes_of_the_manual(bus, ask, request
         poll(lambda: client.send(f'/{name}', json.dumps(order), Idempotency_Key='k1', Content_Type='text/plain')[0] == 202, 'the queue')
         assert lines.wait_for(1) == [{'id': 'k1', 'order': order}]
     assert bridge.drain() == 0
+
+
+def test_a_task_that_celery_sends_with_a_countdown_waits_for_that_time(bus, api, start_bridge):
+    program = ('import celery, sys; app = celery.Celery(broker=sys.argv[1]); '
+               'app.send_task("shop.paid", ["later"], countdown=3); app.send_task("shop.paid", ["now"])')
+    bus.bind_queue('celery', durable=True)
+    route = {'name': 'tasks', 'from': {'queue': 'celery'}, 'to': {'url': api.url}, 'concurrency': 1}
+    start_bridge(bridge_config(bus.url(), route, park={'ladder': ['1s']}), services=False).ready()
+    started = time.monotonic()
+    subprocess.run([sys.executable, '-c', program, bus.url().replace('rabbit://', 'amqp://')], check=True, timeout=PATIENCE_S)
+
+    arrivals = {json.loads(request.body)[0][0]: request.arrived for request in api.answered.wait_for(2)}
+    assert arrivals.keys() == {'now', 'later'} and arrivals['later'] - started >= 3
 
 
 def test_opentelemetry_follows_an_event_and_its_baggage_through_retries(bus, start_bridge, scripts):

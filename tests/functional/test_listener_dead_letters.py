@@ -12,6 +12,7 @@ import pytest
 from oslo_config import cfg
 
 from parts import FileBus, declared, poll, run_program
+from test_bridge_queue_defaults import nest
 from test_python_acknowledgements import first, send
 from test_python_aio import aio, in_a_loop
 from test_python_casts import until
@@ -155,6 +156,48 @@ async def test_a_denied_copy_keeps_its_event_queued_and_repeats_no_other_publish
     assert take_payloads(bus, 'mine', 3) == [1, 2, 3]
     assert bus.empty('audit') == []
     assert take_payloads(bus, 'own.info', len(sent)) == sent
+
+
+@in_a_loop
+async def test_a_listener_that_may_not_copy_still_rejects_to_its_dead_letter_exchange(bus):
+    bus.bind_queue('audit', 'unused', [], durable=True)
+    bus.set_policy('dead', '^mine$', {'dead-letter-exchange': '', 'dead-letter-routing-key': 'audit'})
+    url = bus.url(user=bus.add_user(['^(?!mine.dead$)', '^(?!amq.default$)', '.*']), amqp_durable_queues='true')
+    async with aio.connect(url) as link, link.notifications(pool='mine') as events:
+        await send(link, 1)
+        (await first(events)).reject()
+    assert take_payloads(bus, 'audit', 1) == [1]
+
+
+# --- Messages that are not notifications -------------------------------------------------------
+
+@in_a_loop
+async def test_a_message_that_the_listener_cannot_read_is_kept(bus):
+    async with aio.connect(bus.notifying_url()) as link, link.notifications(pool='mine') as events:
+        bus.publish(b'not JSON', exchange='', key='mine')
+        bus.publish(b'deep headers', exchange='', key='mine', deep=nest(16))
+        await send(link, 'good')
+        assert (await first(events)).payload == 'good'
+        await asyncio.to_thread(poll, lambda: 'mine.dead' in bus.queues(), 'the queue')
+        letters = await asyncio.to_thread(bus.take, 'mine.dead', 2)
+    assert {letter.body: letter.headers['x-celadon-reason'] for letter in letters} == dict.fromkeys([b'not JSON', b'deep headers'], 'unprocessable')
+    assert bus.empty('mine') == []
+
+
+def test_the_oslo_messaging_driver_rejects_such_a_message_and_declares_no_queue(bus):
+    bus.bind_queue('audit', 'unused', [], durable=True)
+    bus.set_policy('dead', '^mine$', {'dead-letter-exchange': '', 'dead-letter-routing-key': 'audit'})
+    transport = oslo_messaging.get_notification_transport(cfg.CONF, f'celadon+{bus.notifying_url()}')
+    endpoint = types.SimpleNamespace(info=print)
+    listener = oslo_messaging.get_notification_listener(transport, [oslo_messaging.Target(topic='n')], [endpoint], executor='threading', pool='mine')
+    listener.start()
+    try:
+        bus.publish(b'not JSON', exchange='', key='mine')
+        assert bus.take('audit', 1)[0].body == b'not JSON'
+    finally:
+        for step in listener.stop, listener.wait, transport.cleanup:
+            step()
+    assert 'mine.dead' not in bus.queues()
 
 
 # --- The pool's type ---------------------------------------------------------------------------
