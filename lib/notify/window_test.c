@@ -96,6 +96,7 @@ TEST(each_further_consumer_at_least_doubles_the_window)
         CHECK_INT(q->widenings, 1);
         CHECK(handle_burst(q, (queue_event){.job_ms = 5}) >= 10);
         CHECK_INT(q->widenings, 2);
+        CHECK_INT(count_in_log(q->site, "INFO WORKER-PREFETCH "), 1);
         queue_free(q);
 }
 
