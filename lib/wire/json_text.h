@@ -74,7 +74,7 @@ int cel__json_write_string(const char *text, size_t n, cel__buf *out);
  * Errors: CEL_EINVAL (not UTF-8). */
 int cel__json_measure(const char *text, size_t n, size_t *ret_bytes);
 
-/* Write them escaped; returns the place behind. They have been measured. */
+/* Write those bytes escaped. Returns the end of the result; NULL: `text` is not UTF-8. */
 uint8_t *cel__json_put_escaped(uint8_t *to, const char *text, size_t n);
 
 #endif

@@ -4,9 +4,12 @@
 import asyncio
 import collections
 import datetime
+import decimal
+import enum
 import http
 import json
 import random
+import struct
 import sys
 import types
 import uuid
@@ -141,3 +144,81 @@ def test_the_extension_counts_its_references_to_none():
     calls, before = 10_000, sys.getrefcount(None)
     results = [celadon._core.check_url('memory://') for _ in range(calls)]
     assert results[0] is None and sys.getrefcount(None) - before > calls / 2
+
+
+# --- The extension's JSON writer, and the payload's parser ---
+
+class Colour(str, enum.Enum):
+    RED = 'rot "ü"'
+
+
+class Real(float):
+    def __repr__(self):
+        return 'no number'
+
+
+RARE = {1: 0}, {Text('a'): 0}, Pair(1, 2), collections.OrderedDict(a=1), 2**63, -2**63 - 1, float('inf'), float('nan'), '\ud800', {'\udc00': 0}
+SPECIAL = None, True, False, 0, -0.0, 1e16, 5e-324, 2**63 - 1, -2**63, http.HTTPStatus.OK, Colour.RED, Real(0.1), decimal.Decimal('1.10'), *CONVERSIONS
+ALPHABETS = (0, 0x80), (0x20, 0x7f), (0x20, 0x7f), (0x80, 0xd800), (0xe000, 0x110000)
+
+
+def random_string(rng):
+    """Its runs of one alphabet end at any offset of the vectors that the library scans."""
+    runs = [(rng.choice(ALPHABETS), rng.choice([1, 1, rng.randrange(70)])) for _ in range(rng.randrange(4))]
+    return ''.join(chr(rng.randrange(*alphabet)) for alphabet, length in runs for _ in range(length))
+
+
+def random_value(rng, depth=4):
+    kind = rng.randrange(7 if depth else 4)
+    if kind == 0:
+        return random_string(rng)
+    if kind == 1:
+        return rng.choice([-1, 1]) * rng.getrandbits(rng.randrange(1, 64))
+    if kind == 2:
+        return struct.unpack('>d', struct.pack('>Q', rng.randrange(0x7ff << 52)))[0] * rng.choice([-1, 1])
+    if kind == 3:
+        return rng.choice(SPECIAL)
+    items = [random_value(rng, depth - 1) for _ in range(rng.randrange(5))]
+    return items if kind == 4 else tuple(items) if kind == 5 else {random_string(rng): item for item in items}
+
+
+def test_the_json_writer_equals_json_dumps_and_leaves_only_rare_values_to_python(rng):
+    messages = celadon._common.messages
+    for _ in range(2000):
+        value = random_value(rng)
+        assert celadon._core.write_json(value, messages._simplify) == json.dumps(value, default=messages._simplify)
+    for rare in RARE:
+        value = [random_value(rng), {'rare': rare}]
+        assert celadon._core.write_json(value, messages._simplify) is None
+        assert messages.dumps(value) == json.dumps(value, default=messages._simplify)
+
+
+def test_the_json_writer_keeps_no_reference_after_a_success_a_rare_value_or_an_error():
+    def simplify(value):
+        if value is Ellipsis:
+            raise OSError
+        return shared
+
+    shared = [str(uuid.uuid4())]
+    counts = sys.getrefcount(shared), sys.getrefcount(shared[0])
+    assert celadon._core.write_json([{shared[0]: shared}, object()], simplify)
+    assert celadon._core.write_json([shared, object(), 2**70], simplify) is None
+    with pytest.raises(OSError):
+        celadon._core.write_json([shared, object(), ...], simplify)
+    after = sys.getrefcount(shared), sys.getrefcount(shared[0])
+    assert after == counts
+
+
+@pytest.mark.parametrize('encoding', ['utf-8', 'utf-8-sig', 'utf-16', 'utf-16-le', 'utf-32-be'])
+def test_a_payload_equals_json_loads(rng, encoding):
+    margins = '', '', '', ' ', '\r\n\t', '\x0c', '\0', '1', ']', '\xa0'
+    for _ in range(200):
+        text = json.dumps(random_value(rng, 2), default=str, ensure_ascii=rng.random() < 0.5)
+        body = (rng.choice(margins) + text + rng.choice(margins)).encode(encoding)
+        try:
+            expected = json.loads(body)
+        except ValueError:
+            with pytest.raises(aio.Reject):
+                aio.Message(body).payload
+        else:
+            assert aio.Message(body).payload == expected
