@@ -17,7 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { BODY_BYTES = 500 };
+enum { BODY_BYTES = 500, WARM_UP = 3500 /* messages, as in durable_publishers.py */ };
 
 typedef struct run {
         char **argv; /* from the URL on */
@@ -118,17 +118,20 @@ static int publish_for_seconds(cel_ctx *ctx, void *arg)
         if (result >= 0)
                 result = cel_transport_declare_queue(ctx, bus,
                                                      &(cel_queue){.name = r->queue, .durable = true});
+        r->bus = bus;
+        r->messages = WARM_UP;
+        if (result >= 0)
+                result = publish(ctx, r);
         if (result >= 0)
                 result = cel_scope_open(ctx, CEL_SCOPE_FAIL_FAST, &scope);
         if (result < 0)
                 return result;
         double begun = seconds_now();
-        r->bus = bus;
         r->until = begun + atof(r->argv[1]);
         for (int i = 0; i < r->in_flight && result >= 0; i++)
                 result = cel_spawn(ctx, scope, "publisher", publish, r, NULL);
         int closed = cel_scope_close(ctx, scope);
-        printf("%.0f\n", (double)r->sent / (seconds_now() - begun));
+        printf("%.0f\n", (double)(r->sent - WARM_UP) / (seconds_now() - begun));
         if (result < 0 || closed < 0)
                 return result < 0 ? result : closed;
         result = cel_transport_inspect_queue(ctx, bus, r->queue, &state);

@@ -9,7 +9,7 @@ from programs import BUILD, HEAR_S, Program
 from shapes import PATTERNS, SMALL_ORDER, WEBHOOK
 from traffic import IN_FLIGHT, QUEUE, Traffic, count_confirms
 
-from comparison.contenders import BRIDGES, CAMEL, INBOUND, OUTBOUND, Contender
+from comparison.contenders import BRIDGES, CAMEL, INBOUND, OUTBOUND, OUTBOUND_BRIDGES, Contender
 from comparison.results import Figures, Run
 
 QUEUE_LENGTH_MAX = 2000
@@ -82,7 +82,8 @@ def start_warm(contender: Contender, run: Run) -> None:
 
 def compare_direction(run: Run, direction: str, rows: Sequence[str]) -> None:
     with contextlib.ExitStack() as stack:
-        contenders = {name: stack.enter_context(Contender(run.broker, name, direction=direction, concurrency=IN_FLIGHT)) for name in run.select(BRIDGES)}
+        names = run.select(OUTBOUND_BRIDGES if direction == OUTBOUND else BRIDGES)
+        contenders = {name: stack.enter_context(Contender(run.broker, name, direction=direction, concurrency=IN_FLIGHT)) for name in names}
         for contender in contenders.values():
             start_warm(contender, run)
         for row in rows:

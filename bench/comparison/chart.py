@@ -9,9 +9,9 @@ from comparison import bridges, workers
 from comparison.contenders import COMPARED_WITH
 from comparison.results import Rounds, Saved, column
 
-MARGIN, LINE, PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH = 20, 18, 400, 95, 240
+MARGIN, LINE, PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH = 20, 18, 430, 125, 240
 OUR_COLOUR, RIVAL_COLOUR, INK = '#3f9478', '#b9c0c7', '#1f2328'
-WORKER_ROWS = {row: workers.ROWS[row] for row in ('best', 'defaults', 'remote', 'remote-10ms')}
+WORKER_ROWS = {row: workers.ROWS[row] for row in ('defaults', 'backlog', 'remote', 'classic')}
 SIDES: list[tuple[str, str, dict[str, Any]]] = [('Bridge: CPU µs per event (less is better)', 'cpu_us', bridges.ROWS),
                                                 ('Worker: events per second (more is better)', 'rate', WORKER_ROWS)]
 

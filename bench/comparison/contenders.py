@@ -23,7 +23,12 @@ BRIDGES = BRIDGE, GO, CAMEL = 'bridge', 'Go', 'Camel'
 WORKERS = ASYNC, AIO_PIKA, FASTSTREAM, DEF, DRAMATIQ, CELERY = 'worker-async', 'aio-pika', 'FastStream', 'worker-def', 'Dramatiq', 'Celery'
 # Three of those workers also run with other settings.
 VARIANTS = BACKOFF, DRAMATIQ_DEFAULT, CELERY_CLASSIC, CELERY_DEFAULT = 'worker-backoff', 'Dramatiq-default', 'Celery-classic', 'Celery-default'
-COMPARED_WITH = {GO: BRIDGE, CAMEL: BRIDGE, AIO_PIKA: ASYNC, FASTSTREAM: ASYNC, DRAMATIQ: DEF, CELERY: DEF}  # by rival
+# These rivals run only in rows without failures, and mq-bridge's bridge only from a queue to HTTP.
+MQ_BRIDGE, MQ_HANDLER, REPID = 'mq-bridge', 'mq-bridge-handler', 'Repid'
+OUTBOUND_BRIDGES, ALL_WORKERS = (*BRIDGES, MQ_BRIDGE), (*WORKERS, REPID, MQ_HANDLER)
+COMPARED_WITH = {GO: BRIDGE, CAMEL: BRIDGE, MQ_BRIDGE: BRIDGE,  # by rival
+                 AIO_PIKA: ASYNC, FASTSTREAM: ASYNC, REPID: ASYNC,
+                 DRAMATIQ: DEF, CELERY: DEF, MQ_HANDLER: DEF}
 NEED_DELAY_QUEUE = GO, CAMEL, AIO_PIKA, FASTSTREAM
 OUTBOUND, INBOUND = 'outbound', 'inbound'
 BASES = {'base-async': ASYNC, 'base-def': DEF}  # the workers of another build
@@ -41,7 +46,7 @@ class Settings(NamedTuple):
     round_trip_ms: int = 0  # that a proxy adds between the worker and the broker
     uses_command: bool = True  # false: Celadon's worker runs in a program, as it must before release 0.15
     backoff: Optional[str] = None  # for `celadon worker --backoff`
-    is_quorum: bool = True  # false: Celery has its default, a classic queue and a direct exchange
+    is_quorum: bool = True  # false: the queues are classic, and Celery has its default, a direct exchange
     variables: tuple[str, ...] = ()  # for the worker's environment, each as NAME=VALUE
 
 
@@ -55,7 +60,7 @@ class Contender(contextlib.ExitStack):
         self.name, self.direction, self.concurrency = name, direction, concurrency
         self.port, self.published = process.free_port(), 0
         self.ledger = Ledger(os.path.join(process.make_folder(in_memory=True), 'ledger'))
-        self.vhost = self.enter_context(new_vhost(broker, QUORUM, [] if name in (DRAMATIQ, CELERY) else [QUEUE]))
+        self.vhost = self.enter_context(new_vhost(broker, QUORUM if settings.is_quorum else {}, [] if name in (DRAMATIQ, CELERY) else [QUEUE]))
         self.vhost.set_default_queue_type('quorum' if settings.is_quorum else 'classic')
         self.channel = self.enter_context(self.vhost.channel())
         if name in NEED_DELAY_QUEUE and not settings.adds_retries:
@@ -79,6 +84,9 @@ class Contender(contextlib.ExitStack):
             return program
         if self.name == BRIDGE:
             return start_bridge(route_config(self.vhost, PLAIN, f'http://127.0.0.1:{self.port}', concurrency=self.concurrency))
+        if self.name == MQ_BRIDGE:
+            self.settings = Settings(handlers=self.concurrency, prefetch=2 * self.concurrency)
+            return self._start_worker()
         command = ['env', f'GOGC={GOGC}', str(GO_PROGRAM)] if self.name == GO else ['java', '-cp', f'{CAMEL_CLASSES}:{CAMEL_CLASSES}/*', 'Bridge']
         program = Program(self.name, [*command, self.direction, amqp_url(self.vhost), QUEUE, self.port, self.concurrency])
         program.await_log('READY')
@@ -96,7 +104,8 @@ class Contender(contextlib.ExitStack):
 
     def _start_python(self, title: str, url: str, command: list[Any]) -> Program:
         packages = PYTHON_PACKAGES if self.name in COMPARED_WITH else self.build / 'python'
-        settings = {**self.settings._asdict(), 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE, 'ledger': self.ledger.path}
+        settings = {**self.settings._asdict(), 'name': BASES.get(self.name, self.name), 'url': url, 'queue': QUEUE, 'ledger': self.ledger.path,
+                    'api_port': self.port}
         variables = [f'PATH={Path(sys.executable).parent}', f'PYTHONPATH={packages}:{ROOT}/bench', f'CELADON_BENCH_WORKER={json.dumps(settings)}']
         if self.settings.prefetch:
             variables.append(f'dramatiq_queue_prefetch={self.settings.prefetch}')
@@ -104,6 +113,8 @@ class Contender(contextlib.ExitStack):
 
     def _start_worker(self) -> Program:
         url = self._make_url()
+        if self.name == REPID:  # ignores the URL's virtual host
+            self.vhost.broker.evaluate(f'application:set_env(rabbit, default_vhost, <<"{self.vhost.name}">>)')
         if self.settings.round_trip_ms:
             url = url.replace(f':{self.vhost.broker.port}/', f':{self._start_delay()}/')
         return self._start_python(self.name, url, self._make_worker_command(url))
@@ -124,7 +135,7 @@ class Contender(contextlib.ExitStack):
         return [*RUN_MODULE, module]
 
     def start(self) -> None:
-        self.program = self.enter_context(self._start_bridge() if self.name in BRIDGES else self._start_worker())
+        self.program = self.enter_context(self._start_bridge() if self.name in OUTBOUND_BRIDGES else self._start_worker())
         if self.direction == OUTBOUND and not self.wait(self._has_consumer, step_s=0.2):
             raise RuntimeError(f'{self.name} does not consume its queue after {HEAR_S} s')
 
@@ -147,6 +158,8 @@ class Contender(contextlib.ExitStack):
         body, headers = f'{{"number": {number}, "failures": {failures}, "seconds": {seconds}, "data": {DATA}}}', None
         if self.name == CELERY:
             body, headers = f'[[{body}], {{}}, {{}}]', {'task': 'book', 'id': str(number)}
+        elif self.name == REPID:
+            headers = {'topic': 'book'}
         elif self.name == DRAMATIQ:
             body = (f'{{"queue_name": "{QUEUE}", "actor_name": "book", "args": [{body}], "kwargs": {{}}, "options": {{}}, '
                     f'"message_id": "{number}", "message_timestamp": {int(1000 * time.time())}}}')

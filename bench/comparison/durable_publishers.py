@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 BODY = 'x' * 500
+WARM_UP = 3500  # messages, after which SQLite overwrites its write-ahead log instead of growing it
 LOG_BYTES = 4 << 20  # SQLite reuses its write-ahead log at this size
 
 Contender = tuple[Callable[[], Any], Callable[[], int]]  # publishes one message; counts the stored messages
@@ -77,6 +78,8 @@ CONTENDERS = {'append': open_appender, 'overwrite': open_overwriter, 'celadon': 
 
 def measure(name: str, path: str, seconds: float, in_flight: int) -> float:
     publish, count_stored = CONTENDERS[name](path)
+    for _ in range(WARM_UP):
+        publish()
     began = time.monotonic()
 
     def publish_until_end(_: int) -> int:
@@ -89,7 +92,7 @@ def measure(name: str, path: str, seconds: float, in_flight: int) -> float:
     with ThreadPoolExecutor(in_flight) as threads:
         published = sum(threads.map(publish_until_end, range(in_flight)))
     rate = published / (time.monotonic() - began)
-    if (stored := count_stored()) != published:
+    if (stored := count_stored() - WARM_UP) != published:
         sys.exit(f'{name} has confirmed {published} messages, and has stored {stored}')
     return rate
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures the rows of the fault table. Each round has new processes, and ends with an audit of all events."""
 import contextlib
+import functools
 import http.client
 import json
 import re
@@ -110,14 +111,14 @@ def bad_events(contender: Contender, scale: float) -> Figures:
     return finish(contender, contender.publish([0] * 100))
 
 
-def hopeless(contender: Contender, scale: float) -> Figures:
+def hopeless(contender: Contender, scale: float, good: int = 5) -> Figures:
     """The good events come after a minute, when the hopeless events have reached their longest backoff. Celadon's worker would retry a lone
     failure in place, so several good events fail together."""
     start(contender)
     bad = contender.publish([ALWAYS] * round(200 * scale))
     time.sleep(60 * scale)
     failed = sum(contender.ledger.failures[bad.start:bad.stop])
-    return {**finish(contender, contender.publish([1] * 5)), 'failed': failed}
+    return {**finish(contender, contender.publish([1] * good)), 'failed': failed}
 
 
 def retry_after(contender: Contender, scale: float) -> Figures:
@@ -152,11 +153,12 @@ class Row(NamedTuple):
 
 
 DELAY = {'seconds': 'until the good events are handled (s)', 'failed': 'failed attempts until then'}
+HOPELESS = {'seconds': 'until the good retries (s)', 'failed': 'failed attempts in the first minute'}
 ROWS = {'kill': Row('`kill -9`', kill, {'duplicates': 'duplicates'}, is_parallel=True),
         'outage': Row('an outage of 30 s', outage, {'seconds': 'recovery (s)', 'failed': 'failed attempts'}, is_parallel=True),
         'bad-events': Row('300 bad events in a row', bad_events, DELAY),
-        'hopeless': Row('200 hopeless events', hopeless, {'seconds': 'until the good retries (s)', 'failed': 'failed attempts in the first minute'},
-                        WORKERS_WITH_BACKOFF, is_parallel=True),
+        'hopeless': Row('5 good retries behind 200 hopeless events', hopeless, HOPELESS, WORKERS_WITH_BACKOFF, is_parallel=True),
+        'hopeless-16': Row('16 good retries behind them', functools.partial(hopeless, good=16), HOPELESS, WORKERS_WITH_BACKOFF, is_parallel=True),
         'retry-after': Row('one event always gets `Retry-After: 60`', retry_after, DELAY, BRIDGES),
         'unroutable': Row('100 unroutable requests', unroutable, {'lost': 'accepted and lost'}, BRIDGES, INBOUND, is_parallel=True)}
 

@@ -50,7 +50,7 @@ def install_packages(target: Path, pins: Path, *names: str) -> dict[str, str]:
 
 
 def install_workers() -> dict[str, str]:
-    return install_packages(PYTHON_PACKAGES, HERE / 'requirements.txt', 'aio-pika', 'celery', 'dramatiq', 'faststream')
+    return install_packages(PYTHON_PACKAGES, HERE / 'requirements.txt', 'aio-pika', 'celery', 'dramatiq', 'faststream', 'mq-bridge', 'repid')
 
 
 def install_file_queues() -> dict[str, str]:

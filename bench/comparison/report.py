@@ -9,7 +9,7 @@ from shapes import SMALL_ORDER
 from traffic import print_header, print_row, spread
 
 from comparison import bridges, faults, waiting_jobs, workers
-from comparison.contenders import ASYNC, BACKOFF, BASES, BRIDGES, COMPARED_WITH, DEF, WORKERS
+from comparison.contenders import AIO_PIKA, ASYNC, BACKOFF, BASES, BRIDGES, COMPARED_WITH, DEF, DRAMATIQ, MQ_HANDLER, WORKERS
 from comparison.results import Rounds, Saved, column
 
 RELATIONS = {'≤': operator.le, '<': operator.lt, '≥': operator.ge, '>': operator.gt}
@@ -31,12 +31,20 @@ class Goal(NamedTuple):
     limit: float
 
 
+DEFAULT_GOALS = {'defaults': [Goal(ASYNC, AIO_PIKA, 'rate', '≥', 3), Goal(DEF, DRAMATIQ, 'rate', '≥', 4.5)],
+                 'remote': [Goal(ASYNC, AIO_PIKA, 'rate', '≥', 3)],
+                 'backlog': [Goal(ASYNC, MQ_HANDLER, 'rate', '≥', 1.5), Goal(ASYNC, MQ_HANDLER, 'cpu_us', '≤', 0.8),
+                             Goal(DEF, MQ_HANDLER, 'rate', '≥', 1.5), Goal(DEF, MQ_HANDLER, 'cpu_us', '≤', 0.8)]}
+
+
 def list_goals(row: str, rounds: Rounds) -> Iterator[Goal]:
     rivals = [name for name in rounds if COMPARED_WITH.get(name) in rounds]
     if row in bridges.ROWS:
         relation, limit = ('≤', 0.5) if bridges.ROWS[row].kind == SMALL_ORDER else ('<', 1)
         yield from (Goal(COMPARED_WITH[rival], rival, 'cpu_us', relation, limit) for rival in rivals)
         yield from (Goal(COMPARED_WITH[rival], rival, 'memory_mib', '≤', 0.5) for rival in rivals)
+    elif row in DEFAULT_GOALS:
+        yield from (goal for goal in DEFAULT_GOALS[row] if {goal.ours, goal.rival} <= rounds.keys())
     elif row == 'base':
         yield from (Goal(ours, base, 'cpu_us', '≤', 1) for base, ours in BASES.items() if base in rounds)
     elif not workers.ROWS[row].handler_s:
@@ -113,11 +121,13 @@ def print_faults(contenders: Sequence[str], results: dict[str, Saved]) -> None:
 
 def print_recovery_goal(rounds: Rounds) -> None:
     rivals = [name for name in rounds if name in WORKERS and name in COMPARED_WITH]
-    if BACKOFF not in rounds or not rivals:
+    if not rivals:
         return
     best = min(rivals, key=lambda name: statistics.median(column(rounds[name], 'seconds')))
     print_header('Fault', 'Ratio', 'Result', 'Goal', 'Goal holds')
-    print_goal(faults.ROWS['outage'].title, f'recovery, {BACKOFF} ÷ {best}', divide(rounds, BACKOFF, best, 'seconds'), '≤', 1.1)
+    for ours, limit in (ASYNC, 1.05), (DEF, 1.05), (BACKOFF, 1.1):
+        if ours in rounds:
+            print_goal(faults.ROWS['outage'].title, f'recovery, {ours} ÷ {best}', divide(rounds, ours, best, 'seconds'), '≤', limit)
 
 
 def print_waiting_jobs(results: dict[str, Saved]) -> None:

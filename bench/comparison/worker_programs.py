@@ -76,6 +76,40 @@ async def run_faststream() -> None:
     await FastStream(broker).run()
 
 
+async def run_repid() -> None:
+    """Repid's limit of tasks is its prefetch count."""
+    import repid
+
+    slots = asyncio.Semaphore(SETTINGS.handlers)
+    application, router = repid.Repid(), repid.Router()
+    application.servers.register_server('default', repid.AmqpServer(SETTINGS.url), is_default=True)
+
+    @router.actor(channel=SETTINGS.queue, name='book')
+    async def handle(number: int, failures: int, seconds: float, data: dict) -> None:
+        async with slots:
+            await LEDGER.handle_in_loop({'number': number, 'failures': failures, 'seconds': seconds})
+
+    application.include_router(router)
+    async with application.servers.default.connection():
+        await application.run_worker(**({'tasks_limit': SETTINGS.prefetch} if SETTINGS.prefetch else {}))
+
+
+def make_mq_bridge_route(**route: Any) -> Any:
+    import mq_bridge
+
+    source = {'url': SETTINGS.url, 'queue': SETTINGS.queue, 'prefetch_count': SETTINGS.prefetch}
+    return mq_bridge.Route.from_config({'input': {'amqp': source}, **route})
+
+
+def run_mq_bridge() -> None:
+    target = {'url': f'http://127.0.0.1:{SETTINGS.api_port}/events', 'batch_concurrency': SETTINGS.handlers}
+    make_mq_bridge_route(output={'http': target}).run()
+
+
+def run_mq_bridge_handler() -> None:
+    make_mq_bridge_route().with_handler(lambda message: book(message.json())).run()
+
+
 def set_up_dramatiq() -> None:
     """The queues get the virtual host's default type."""
     import dramatiq
@@ -104,9 +138,11 @@ def run_celery() -> None:
     make_celery().worker_main(['--quiet', 'worker', f'--concurrency={SETTINGS.handlers}', '--without-gossip', '--without-mingle', '--without-heartbeat'])
 
 
+BLOCKING = {'Celery': run_celery, 'mq-bridge': run_mq_bridge, 'mq-bridge-handler': run_mq_bridge_handler}
+
 if __name__ == '__main__':
-    if SETTINGS.name == 'Celery':
-        run_celery()
+    if SETTINGS.name in BLOCKING:
+        BLOCKING[SETTINGS.name]()
     else:
         logging.basicConfig(level=logging.WARNING)
-        asyncio.run({'aio-pika': run_aio_pika, 'FastStream': run_faststream}.get(SETTINGS.name, run_celadon)())
+        asyncio.run({'aio-pika': run_aio_pika, 'FastStream': run_faststream, 'Repid': run_repid}.get(SETTINGS.name, run_celadon)())

@@ -8,8 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from programs import BUILD
+from parts import poll
+from traffic import count_ready
 
-from comparison.contenders import AIO_PIKA, ASYNC, BASES, DEF, FASTSTREAM, WORKERS, Contender, Settings
+from comparison.contenders import AIO_PIKA, ALL_WORKERS, ASYNC, BASES, DEF, DRAMATIQ, FASTSTREAM, MQ_HANDLER, REPID, WORKERS, Contender, Settings
 from comparison.ledger import ALWAYS
 from comparison.results import Figures, Run
 
@@ -19,6 +21,7 @@ DEFAULTS = Settings(prefetch=None, adds_retries=False)
 REMOTE = DEFAULTS._replace(round_trip_ms=2)
 PREFETCH_COUNTS, SWEEP_S = (16, 64, 256, 1024), 2
 DEEP_BACKLOG = max(PREFETCH_COUNTS) + 500
+FILLED_BACKLOG = 60_000
 
 
 class Row(NamedTuple):
@@ -31,6 +34,7 @@ class Row(NamedTuple):
     settings: Settings = Settings()
     names: Sequence[str] = WORKERS
     finds_best_prefetch: bool = False
+    is_filled_first: bool = False  # no publisher runs beside the worker
 
 
 def make_pair(default_key: str, best_key: str, load: Row) -> dict[str, Row]:
@@ -41,7 +45,11 @@ def make_pair(default_key: str, best_key: str, load: Row) -> dict[str, Row]:
 
 # Adjacent rows with the same settings share their processes. The failures come last, so that their effects on a process do not count for other rows.
 ROWS = {'base': Row('beside another version', settings=Settings(uses_command=False), names=(ASYNC, DEF, *BASES)),
-        **make_pair('defaults', 'best', Row('no failures', backlog=DEEP_BACKLOG, settings=DEFAULTS)),
+        **make_pair('defaults', 'best', Row('no failures', backlog=DEEP_BACKLOG, settings=DEFAULTS, names=ALL_WORKERS)),
+        'backlog': Row('default prefetch, a backlog', backlog=FILLED_BACKLOG, settings=DEFAULTS, names=(ASYNC, AIO_PIKA, REPID, DEF, DRAMATIQ, MQ_HANDLER),
+                       is_filled_first=True),
+        'classic': Row('default prefetch, a classic queue', backlog=DEEP_BACKLOG, settings=DEFAULTS._replace(is_quorum=False),
+                       names=(ASYNC, AIO_PIKA, DEF, DRAMATIQ)),
         **make_pair('defaults-bad', 'best-bad', Row('10 % always fail', 10, warm_up_s=1.5, backlog=DEEP_BACKLOG, failures=ALWAYS, settings=DEFAULTS)),
         **make_pair('remote', 'best-remote', Row('round trip of 2 ms', backlog=DEEP_BACKLOG, settings=REMOTE, names=(ASYNC, AIO_PIKA))),
         **make_pair('remote-10ms', 'best-remote-10ms',
@@ -76,6 +84,23 @@ def measure(contender: Contender, row: Row, seconds: float) -> Figures:
     return {**figures, 'duplicates': ledger.count_duplicates(numbers), 'drain_s': time.monotonic() - ended}
 
 
+def measure_backlog(run: Run, name: str, row: Row) -> Figures:
+    """A new worker drains a full queue. The first tenth of the events is not measured."""
+    with Contender(run.broker, name, settings=row.settings) as contender:
+        ledger = contender.ledger
+        contender.start()  # a rival may have to declare its queue
+        contender.program.end()
+        numbers = contender.publish([0] * (row.backlog // 10 if run.is_smoke else row.backlog))
+        poll(lambda: count_ready(contender.vhost) == len(numbers), 'the whole backlog')
+        contender.start()
+        contender.wait(lambda: ledger.was_attempted(len(numbers) // 10))
+        handled, cpu_us, begun = ledger.count_handled(numbers), contender.cpu_us(), time.monotonic()
+        if not contender.wait_handled(numbers, LAST_RETRY_S):
+            raise RuntimeError(f'{name} has handled only {ledger.count_handled(numbers)} of {len(numbers)} events')
+        figures = contender.figures(cpu_us, len(numbers) - handled, time.monotonic() - begun)
+    return {**figures, 'duplicates': ledger.count_duplicates(numbers)}
+
+
 @contextlib.contextmanager
 def start(run: Run, name: str, settings: Settings) -> Iterator[Contender]:
     with Contender(run.broker, name, settings=settings, build=run.base.resolve() if run.base and name in BASES else BUILD) as contender:
@@ -87,6 +112,8 @@ def start(run: Run, name: str, settings: Settings) -> Iterator[Contender]:
 def compare_with_settings(run: Run, rows: Sequence[str], settings: Callable[[str], Settings]) -> None:
     """`settings` returns a contender's settings."""
     def measure_round(name: str, row: Row) -> Figures:
+        if row.is_filled_first:
+            return measure_backlog(run, name, row)
         if name not in contenders:
             contenders[name] = stack.enter_context(start(run, name, settings(name)))
         figures = measure(contenders[name], row, run.seconds)
