@@ -479,7 +479,7 @@ def test_a_lower_prefetch_is_noticed_and_its_rollback_keeps_the_order(deployment
             with pytest.raises(AssertionError, match='wrong .* from 5000 to 16'):
                 deployment.run(COMPARE_PREFETCH)
             shop.reload(RELOAD)  # an operator who skips that step
-            poll(lambda: any(re.search('BRIDGE-ORDER-STALLED .* do not reload', line) for host in deployment.bridges for line in shop.log(host)), 'the stall')
+            poll(lambda: any('BRIDGE-ORDER-PREFETCH' in line for host in deployment.bridges for line in shop.log(host)), 'the warning')
             with pytest.raises(AssertionError, match='wrong .* from 16 to 5000'):
                 deployment.run(COUNT_DEAD_LETTERS, COMPARE_ROLLBACK)
             shop.repair()
