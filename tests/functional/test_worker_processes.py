@@ -3,6 +3,7 @@
 
 import json
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -73,6 +74,8 @@ CAUSES = {'segfault': 'was killed by SIGSEGV', 'exit_now': 'has exited with stat
           'eat': 'has exceeded its memory limit of 100 MiB'}
 FRESH = 'connection = socket.socketpair()'
 GEVENT = 'from gevent import monkey; monkey.patch_all()'
+RESTARTED_THREAD = ('start_exporter = lambda: threading.Thread(target=time.sleep, args=[600], daemon=True).start(); start_exporter(); '
+                    'os.register_at_fork(after_in_child=start_exporter)')
 
 
 class Jobs(Application):
@@ -359,13 +362,15 @@ def test_process_1_reaps_the_subprocesses_of_a_killed_child(jobs):
     ("threading.Thread(target=time.sleep, args=[600], name='scheduler', daemon=True).start()", "thread 'scheduler'"),
     ('libc = ctypes.CDLL(None); libc.pthread_create(ctypes.byref(ctypes.c_long()), None, libc.pause, None)', 'native thread'),
     (GEVENT, 'patched threads'),
+    (f'{RESTARTED_THREAD}; start_exporter()', "thread 'Thread-1"),
+    (RESTARTED_THREAD, None),
     ('''
      import logging
      log, device, statsd = logging.FileHandler('log'), open('/dev/urandom'), socket.socket(type=socket.SOCK_DGRAM)
      def start_exporter(): threading.Thread(target=time.sleep, args=[600], name='exporter', daemon=True).start()
      start_exporter()
      os.register_at_fork(after_in_child=start_exporter)''', None),
-], ids=['socket', 'file', 'thread', 'native thread', 'gevent', 'safe'])
+], ids=['socket', 'file', 'thread', 'native thread', 'gevent', 'one of two threads', 'numbered thread', 'safe'])
 def test_children_are_forked_unless_they_would_share_a_connection_or_miss_a_thread(jobs, setup, obstacle):
     jobs.extend(setup)
     with jobs.work('--concurrency', '1') as worker:
@@ -374,6 +379,46 @@ def test_children_are_forked_unless_they_would_share_a_connection_or_miss_a_thre
         await_handled(worker, 1)
         assert worker.stop() == 0
     assert jobs.notes('import') == [worker.pid, *(jobs.notes('good') if obstacle else ())]
+
+
+@pytest.mark.parametrize('setup, kind', [(RESTARTED_THREAD, 'forked on demand'), (f'{RESTARTED_THREAD}; start_exporter()', 'import the application again')],
+                         ids=['forked', 'fresh'])
+def test_warnings_as_errors_do_not_change_the_start_after_a_thread_of_the_import(jobs, setup, kind):
+    """Python 3.15 raises the warning about a fork beside a thread."""
+    jobs.extend(setup)
+    with jobs.work(PYTHONWARNINGS='error') as worker:
+        jobs.publish('good')
+        await_handled(worker, 1)
+        assert kind in worker.wait_for('WORKER-PROCESSES') and read_losses(worker) == {}
+        assert worker.stop() == 0 and not worker.count('DeprecationWarning') and not worker.count('WORKER-FORK-SERVER-LOST')
+
+
+def draw_in_two_children(jobs, source):
+    """`source` defines `draws`, a dict of functions. Returns the names of those functions whose numbers differ between the children."""
+    jobs.extend(source)
+    jobs.extend('''
+        def draw(event, bus):
+            note('numbers', {name: function() for name, function in draws.items()})
+            held(event, bus)''')
+    with jobs.work() as worker:
+        assert 'forked on demand' in worker.wait_for('WORKER-PROCESSES')
+        jobs.publish('draw', 'draw')
+        first, second = jobs.await_notes('numbers', 2)
+    return {name for name in first if first[name] != second[name]}
+
+
+@pytest.mark.parametrize('setup', ['', 'import gc; gc.freeze()'], ids=['plain', 'frozen'])
+def test_each_child_seeds_a_generator_again_unless_the_import_has_seeded_or_used_it(jobs, setup):
+    assert draw_in_two_children(jobs, f'''
+        import random
+        class Dice(random.Random): pass
+        used = random.Random()
+        used.random()
+        generators = dict(module=random, unseeded=random.Random(), subclass=Dice(), system=random.SystemRandom(), used=used,
+                          number=random.Random(42), large=random.Random(7 ** 300), text=random.Random('shop'))
+        draws = {{name: generator.random for name, generator in generators.items()}}
+        {setup}''') == {'module', 'unseeded', 'subclass', 'system'}
+    assert jobs.notes('numbers')[0]['number'] == random.Random(42).random()
 
 
 @long
