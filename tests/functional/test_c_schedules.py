@@ -139,15 +139,15 @@ def store_state(bus, start, description, until_s):
     bus.publish(json.dumps({'version': 99, 'until': until_s, 'schedule': description}).encode(), exchange='', key=CLOCK)
 
 
-@pytest.mark.parametrize('age_s, expression, is_owed', [(86400, FAR, True), (86400, '30 * * * *', False), (-60, FAR, False)],
-                         ids=['owed', 'kept', 'not-due'])
-def test_a_change_runs_a_due_slot_that_only_the_old_expression_has(bus, start, age_s, expression, is_owed):
+@pytest.mark.parametrize('age_s, is_hourly', [(86400, False), (86400, True), (-60, False)], ids=['owed', 'kept', 'not-due'])
+def test_a_change_runs_a_due_slot_that_only_the_old_expression_has(bus, start, age_s, is_hourly):
+    minute = (time.gmtime().tm_min + 30) % 60
     store_state(bus, start, '0 8 * * * Asia/Tokyo', int(time.time()) - age_s)
-    replica = start(expression=expression, consumes=True, catch_up=1)
+    replica = start(expression=f'{minute} * * * *' if is_hourly else FAR, consumes=True, catch_up=1)
     replica.logged('SCHEDULE-ACTIVE')
     assert replica.has_logged('SCHEDULE-CHANGED') and not replica.has_logged('SCHEDULE-DROPPED')
     if age_s > 0:
-        assert replica.events(1)[0]['id'].endswith('T23:00:00Z' if is_owed else ':30:00Z')
+        assert replica.events(1)[0]['id'].endswith(f':{minute:02}:00Z' if is_hourly else 'T23:00:00Z')
     replica.stop()
     assert len(replica.events()) + bus.queue(QUEUE).ready == (age_s > 0)
 

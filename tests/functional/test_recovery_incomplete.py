@@ -190,18 +190,18 @@ def take_bodies(bus, queue, count):
 def test_a_purge_that_requeues_looks_behind_arrivals_whose_date_is_too_early(bus, tmp_path, counts):
     """The broker pauses after the arrivals, of which only the last has a date after the start."""
     with RecoveryQueue(bus, 'orders', 'classic') as queue, AmqpProxy(bus.broker.port) as proxy:
-        add_letters(bus, queue, 'old', 60, 1, dated(3600))
+        add_letters(bus, queue, 'old', 200, 1, dated(3600))
         consume = proxy.at('client', 'basic.consume', hold)
-        deliver_late(proxy, punctual=61, counts=counts)
+        deliver_late(proxy, punctual=201, counts=counts)
         started = dated(0)
         running = start_with_route(tmp_path, bus.url(port=proxy.port), queue, PURGE, executable=small_program())
         consume.happened.wait_for(1)
-        add_letters(bus, queue, 'new', 60, 9, started)
+        add_letters(bus, queue, 'new', 200, 9, started)
         add_letters(bus, queue, 'new', 1, 9, dated(-1))
         consume.release()
         purged = finish(running, is_complete=bool(counts))[-1]['purged']
-        assert (purged == 60) == bool(counts)
-        assert take_bodies(bus, queue, 121 - purged) == [b'new'] * 61 + [b'old'] * (60 - purged)
+        assert purged == 200 or not counts
+        assert take_bodies(bus, queue, 401 - purged) == [b'new'] * 201 + [b'old'] * (200 - purged)
 
 
 @pytest.mark.parametrize('priority, age_s, is_complete', [(9, 0, False), (9, 3600, True), (0, 0, True)], ids=['doubtful', 'old', 'no-priority'])

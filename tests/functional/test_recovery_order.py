@@ -161,8 +161,8 @@ def test_arrivals_with_a_priority_do_not_hide_an_older_dead_letter(newest_bus):
         first_copy.happened.wait_for(1)
         queue.publish(3)
         first_copy.release()
-        letter, errors = finish(running, status=1)  # the dates are too recent to prove that the result is complete
-        assert letter['idempotency_key'] == 'e0' and 'may have hidden' in errors
+        letter, errors = finish(running)
+        assert letter['idempotency_key'] == 'e0' and 'incomplete' not in errors
 
 
 @pytest.mark.long

@@ -7,6 +7,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -14,6 +15,7 @@ from parts import USER, Admin, Feed, FileBus, WallClock, bridge_config, check_co
 from parts.definitions import add_powerless_user, import_definitions, printed_definitions
 from parts.diagnosed import Report
 from parts.rabbitmq import PASSWORD
+from parts.schedule_state import rewind_schedule
 
 PAGE = pathlib.Path(__file__).parents[2] / 'docs/guides/schedules.md'
 CLOCK = 'celadon.schedule.tick.clock'
@@ -104,6 +106,38 @@ def test_a_failing_slot_becomes_a_dead_letter_that_replay_sends_with_its_key(bus
     assert api.in_flight_max == 1
 
 
+@pytest.mark.long
+def test_a_failed_job_is_repeated_only_after_a_long_wait_and_later_slots_follow(file_url, api, start_bridge):
+    times = []
+    api.respond = lambda request: times.append(time.monotonic()) or (500 if len(times) == 1 else 200)
+    start_bridge(scheduled(file_url, api.url))
+    api.requests.wait_for(3)
+    first, second, third = api.requests.items()[:3]
+    assert first.key == second.key != third.key and times[1] - times[0] > 4.9
+
+
+@pytest.mark.parametrize('status, settings, runs', [(504, {}, 1), (503, {}, 2), (504, {'status': {504: 'retry'}}, 2)])
+def test_a_proxys_timeout_does_not_repeat_the_job_by_default(tmp_path, api, start_bridge, status, settings, runs):
+    file_bus = FileBus(tmp_path / 'bus.db')
+    api.respond = lambda request: status if len(api.requests) == 1 else 200
+    bridge = start_bridge(scheduled(file_bus.url(), api.url, {'schedule': '0 0 29 2 *'}, **settings))
+    bridge.wait_log('SCHEDULE-ACTIVE')
+    rewind_schedule(file_bus, 'celadon.schedule.tick', time.time() - 4 * 366 * 86400)
+    poll(lambda: len(api.answered) == 2 or file_bus.queue('celadon.dead.tick').ready, 'a retry or a dead letter')
+    assert bridge.drain() == 0 and len(api.requests) == runs
+    assert [letter.headers['x-celadon-reason'] for letter in file_bus.take('celadon.dead.tick')] == ['ambiguous'] * (runs == 1)
+
+
+def test_a_get_has_no_body_and_can_name_its_slot_in_the_url(tmp_path, api, start_bridge):
+    file_bus = FileBus(tmp_path / 'bus.db')
+    to = {'url': f'{api.url}/cron?slot={{json:/slot}}', 'method': 'GET'}
+    start_bridge(scheduled(file_bus.url(), None, {'schedule': '@annually', 'timezone': 'utc'}, to=to)).wait_log('SCHEDULE-ACTIVE')
+    rewind_schedule(file_bus, 'celadon.schedule.tick', time.time() - 366 * 86400)
+    request = api.requests.get(0)
+    assert (request.method, request.body) == ('GET', b'') and re.fullmatch(r'/cron\?slot=\d+-01-01T00%3A00%3A00Z', request.path)
+    assert request.key.startswith('tick@') and not request.headers.get('content-type')
+
+
 def test_send_starts_a_run_between_two_slots(file_url, api, start_bridge):
     bridge = start_bridge(scheduled(file_url, api.url, {'schedule': '0 0 29 2 *'})).ready()
     assert run_program('bridge', 'send', bridge.config_path, '{"manual": true}').returncode == 0
@@ -174,6 +208,14 @@ def test_explain_prints_five_slots_and_the_first_request():
     text = run_program('bridge', 'explain', path, '--status', '422').stdout
     assert all(slot in text for slot in explained['slots']) and 'celadon.dead.tick' in text
     assert f'tick@{slots[0].astimezone(datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}' in text
+
+
+@pytest.mark.parametrize('settings, has_rule', [({}, True), ({'max_attempts': 9}, False)])
+def test_explain_shows_the_rule_for_a_failing_slot(settings, has_rule):
+    path = check_config(scheduled('rabbit://', 'http://127.0.0.1:9/', **settings))[2]
+    text = run_program('bridge', 'explain', path).stdout
+    assert ('at most 4 runs' in text) == ('5s, 1m, 10m' in text) == has_rule
+    assert f'attempt {4 if has_rule else 9}: a dead letter' in run_program('bridge', 'explain', path, '--status', '500').stdout
 
 
 def test_explain_needs_a_message_for_a_route_without_a_schedule():

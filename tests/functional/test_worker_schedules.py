@@ -20,6 +20,7 @@ from parts.schedule_state import rewind_schedule
 from parts.worker_command import Application
 from test_python_aio import aio, in_a_loop
 
+options_module = pytest.importorskip('celadon._worker.options')
 name_handler = pytest.importorskip('celadon._worker.worker').name_handler
 on_file = pytest.mark.parametrize('bus', ['file'], indirect=True)
 DAY_S = 24 * 60 * 60
@@ -92,7 +93,7 @@ def make_worker(**options):
 def test_invalid_options_are_refused_with_their_cause():
     for options, cause in [
         ({'schedule': '0 0 3 * * *'}, 'five fields'), ({'schedule': '0 3 1 * mon'}, 'day of the week'), ({'schedule': ''}, 'five fields'),
-        ({'schedule': 60}, 'expected a string'), ({'schedule': '@daily\0'}, 'NUL'),
+        ({'schedule': '@every 1h'}, 'write "every 1h"'), ({'schedule': 60}, 'expected a string'), ({'schedule': '@daily\0'}, 'NUL'),
         ({'timezone': 'Europe/Berln'}, 'Europe/Berln'), ({'timezone': zoneinfo.ZoneInfo('UTC')}, 'expected a string'),
         ({'schedule': 'every 5m', 'timezone': 'UTC'}, 'an interval has no time zone'),
         *(({'catch_up': count}, 'from 1 to 1000') for count in (0, 1001, True, 2.0)),
@@ -111,6 +112,20 @@ def test_a_schedule_changes_only_the_defaults():
     for options, backoff in [({}, None), ({'retry_queue': True}, (1, 2, 4, 8, 16, 30)), ({'retry_queue': True, 'max_attempts': 1}, None),
                              ({'retry_queue': True, 'backoff': [60]}, (60,))]:
         assert make_worker(**options)._policy.backoff == backoff
+
+
+def test_a_failing_slot_has_four_runs_unless_an_option_replaces_that_rule():
+    policy = make_worker(schedule='@midnight', timezone='utc')._policy
+    assert (policy.max_attempts, policy.waits) == (4, (5, 60, 600)) and not policy.is_last_attempt(9, is_retry=True)
+    for options in {'max_attempts': 9}, {'backoff': [60]}, {'retry_queue': True}, {'schedule': None}:
+        policy = make_worker(**options)._policy
+        assert (policy.max_attempts, policy.waits) == (options.get('max_attempts'), ()) and not policy.would_be_redelivered(1, 1800)
+
+
+@pytest.mark.parametrize('run_s, timeout, runs', [(283, 600, 4), (284, 600, 3), (579, 600, 2), (898, 1800, 1), (1800, 1801, 4)])
+def test_a_long_run_is_the_last_if_another_would_pass_the_consumer_timeout(run_s, timeout, runs):
+    policy = make_worker(timeout=timeout)._policy
+    assert next(n for n in range(1, 9) if policy.is_last_attempt(n, is_retry=False) or policy.would_be_redelivered(n, run_s)) == runs
 
 
 def test_a_handlers_name_has_no_address_and_no_argument():
@@ -199,6 +214,25 @@ def test_another_handler_with_the_same_schedule_is_reported(site):
 
 
 # --- Failures
+
+@pytest.mark.parametrize('failures, consumer_timeout_s, runs', [(9, 1800, 4), (3, 1800, 4), (9, 0.1, 1)], ids=['broken', 'outage', 'long-run'])
+@in_a_loop
+async def test_a_slot_becomes_a_dead_letter_only_after_its_last_run(tmp_path, monkeypatch, failures, consumer_timeout_s, runs):
+    async def job(event):
+        attempts.append((event.attempt, time.monotonic()))
+        if len(attempts) <= failures:
+            raise OSError('the database is down')
+
+    waits, attempts, file_bus = (0.15, 0.01, 0.05), [], FileBus(tmp_path / 'bus.db')
+    monkeypatch.setattr(options_module, 'SLOT_WAITS_S', waits)
+    monkeypatch.setattr(options_module, 'CONSUMER_TIMEOUT_S', consumer_timeout_s)
+    async with aio.connect(file_bus.url()) as bus, bus.worker(job, queue='ticks', schedule=FAR, timeout=min(consumer_timeout_s, 600)):
+        await bus.publish('ticks', {'slot': SLOT})
+        await asyncio.to_thread(poll, lambda: len(attempts) > failures or file_bus.queue('ticks.dead').ready, 'a success or a dead letter')
+    assert [number for number, _ in attempts] == list(range(1, runs + 1)) and file_bus.queue('ticks').ready == 0
+    assert all(later - earlier > 0.9 * wait for (_, earlier), (_, later), wait in zip(attempts, attempts[1:], waits))
+    assert [letter.headers['x-celadon-exhausted'] for letter in file_bus.take('ticks.dead')] == ['attempts'] * (failures >= runs)
+
 
 @pytest.mark.long
 @on_file

@@ -324,6 +324,7 @@ def test_each_mistake_is_an_error_that_names_its_place_and_does_not_stop_enqueue
             (entry(task='jobs.tasks.book'), 'does not take these arguments'), (entry(args=[datetime.date.today()]), 'must be JSON'),
             (entry(schedule='0 3 1 * mon'), 'day of the week'), (entry(schedule='0 0 30 2 *'), 'never'), (entry(schedule=datetime.timedelta(1)), 'a string'),
             (entry(timezone='Mars/Base'), 'Mars/Base'), (entry(schedule='every 5m', timezone='UTC'), 'no time zone'), (entry(catch_up=0), '1000'),
+            ({'jobs.tasks.echo': '@every 1h'}, 'write "every 1h"'),
             ({'x' * 200: entry()['x']}, '200 bytes'), ({'x.retry': entry()['x'], **entry()}, "the schedule 'x' has a queue with this name"),
         ]:
             error, = check(SCHEDULES=table)
