@@ -174,7 +174,7 @@ static void respell_field(const struct field *f, const char *word, char *ret_wor
                 while (isalpha((unsigned char)word[letters]))
                         letters++;
                 if (letters == 0) {
-                        *ret_word++ = *word == '?' ? '*' : *word;
+                        *ret_word++ = (char)(*word == '?' ? '*' : *word);
                         word++;
                         continue;
                 }
