@@ -228,16 +228,19 @@ TEST(the_window_closes_above_64_mib)
         queue_free(q);
 }
 
-TEST(a_stop_requeues_the_window_before_the_running_jobs_end)
+TEST(a_stop_requeues_the_window_while_the_ordinary_consumer_still_exists)
 {
         test_queue *q = open_window();
 
         queue_add(q, HANDLERS, slow);
         queue_add(q, 100, quick);
         queue_run_ms(q, QUEUE_STEP_MS);
+        CHECK_INT(cel_future_new(&q->site->scripted->agrees), 0);
         ask_to_stop(q->site);
+        cel_notification_listener_stop(q->consumers[1].subscription.options.arg); /* as a binding does */
         CHECK_INT(queue_window(q), 0);
         CHECK_INT(q->requeues, 100);
+        cel_future_complete(q->site->scripted->agrees, 0, NULL);
         advance_seconds(q->site, LONG_MS / SECOND);
         CHECK_RESULT(q->site->worker, 0);
         CHECK_INT(q->requeues, 100);
