@@ -179,6 +179,8 @@ static void describe_faults(const scenario *s, FILE *to)
                         s->limit.status);
         if (s->limit.is_smooth)
                 fputs(", evenly spaced", to);
+        if (s->limit.is_punitive)
+                fputs(", each early request restarts the ban", to);
         if (s->limit.sliding_s)
                 fprintf(to, ", counts rejected requests for %u s", s->limit.sliding_s);
         if (s->limit.retry_after_s)
