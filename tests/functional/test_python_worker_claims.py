@@ -58,6 +58,7 @@ def claims(monkeypatch):
     return made
 
 
+@pytest.mark.long
 @pytest.mark.parametrize('way', ['coroutine', 'thread'])
 @in_a_loop
 async def test_claimed_events_keep_the_concurrency_beside_retries_and_share_no_context(claims, way):
@@ -74,12 +75,12 @@ async def test_claimed_events_keep_the_concurrency_beside_retries_and_share_no_c
 
     def handle(event):
         begin(event)
-        time.sleep(0.002)
+        time.sleep(0.01)
         end(event)
 
     async def handle_in_loop(event):
         begin(event)
-        await asyncio.sleep(0.002)
+        await asyncio.sleep(0.01)
         end(event)
 
     running, seen, handled, variable = [], [], [], contextvars.ContextVar('variable')
@@ -310,5 +311,5 @@ async def main():
 asyncio.run(main())
 print(len(handled), set(handled.values()))
 gc.collect()
-print(getattr(ctypes.CDLL(None), '__lsan_do_recoverable_leak_check', int)())''',
-               ASAN_OPTIONS='detect_leaks=1:leak_check_at_exit=0').split() == ['594', '{1}', '0']
+sys.exit(getattr(ctypes.CDLL(None), '__lsan_do_recoverable_leak_check', int)())''',
+               ASAN_OPTIONS='detect_leaks=1:leak_check_at_exit=0').split() == ['594', '{1}']
