@@ -66,6 +66,8 @@ static void *on_offer(const cel_notification *notification, void *arg)
         event *e = event_of(b, notification);
 
         CHECK(!e->is_offered && e->attempts == 0);
+        for (const event *earlier = b->events; earlier < e; earlier++)
+                CHECK(earlier->is_offered || earlier->attempts > 0); /* or else a claim could overtake it */
         e->is_offered = !b->lacks_memory;
         return e->is_offered ? e : NULL;
 }
@@ -420,16 +422,17 @@ TEST(a_retry_that_waits_for_a_handler_ends_the_claims_and_claims_nothing_itself)
         binding *b = binding_open(site_new_scripted(), 2);
 
         add_events(b, 6);
-        bus_deliver(b->site->scripted, RETRIES, "6", NULL);
+        bus_deliver(b->site->scripted, RETRIES, "9", NULL);
+        add_events(b, 1);
         CHECK(!succeed_and_claim(b, 0));
         settle(b);
-        CHECK_STR(b->begun, "0 1 6 ");
-        CHECK(!succeed_and_claim(b, 6));
+        CHECK_STR(b->begun, "0 1 9 ");
+        CHECK(!succeed_and_claim(b, 9));
         settle(b);
         end_attempt(b, 1, CEL_HANDLED);
         settle(b);
         CHECK(succeed_and_claim(b, 2));
-        CHECK_STR(b->begun, "0 1 6 2 3 4 ");
+        CHECK_STR(b->begun, "0 1 9 2 3 4 ");
         binding_free(b);
 }
 

@@ -7,6 +7,7 @@ import contextlib
 import contextvars
 import json
 import logging
+import re
 import signal
 import subprocess
 import threading
@@ -287,7 +288,7 @@ async def test_a_lost_connection_logs_its_late_acknowledgements_once_with_their_
 @pytest.mark.long
 def test_claims_failures_and_stops_handle_each_event_once_and_leak_no_memory(file_bus):
     """With AddressSanitizer, the program ends with a leak check. `make soak-worker` also runs this test with ThreadSanitizer."""
-    assert run(file_bus, '''
+    output = run(file_bus, '''
 import collections, ctypes, datetime, celadon._worker.attempts
 celadon._worker.attempts.QUICK_S = 10
 logging.disable(logging.ERROR)
@@ -309,7 +310,9 @@ async def main():
             async with bus.worker(function, queue='orders', prefetch=40):
                 await until(lambda: len(handled) >= 99 * turn)
 asyncio.run(main())
-print(len(handled), set(handled.values()))
+print(len(handled), set(handled.values()), flush=True)
 gc.collect()
-sys.exit(getattr(ctypes.CDLL(None), '__lsan_do_recoverable_leak_check', int)())''',
-               ASAN_OPTIONS='detect_leaks=1:leak_check_at_exit=0').split() == ['594', '{1}']
+getattr(ctypes.CDLL(None), '__lsan_do_recoverable_leak_check', int)()''', ASAN_OPTIONS='detect_leaks=1:leak_check_at_exit=0:log_path=stdout')
+    assert output.startswith('594 {1}\n')
+    # Python itself leaks a few objects. A leaked reference of the extension has only Python's frames, but would occur for each event.
+    assert not re.search(r' \.\./(lib|python)/', output) and sum(map(int, re.findall(r'in (\d+) allocation', output))) < 20, output
