@@ -122,6 +122,7 @@ async def test_an_event_that_a_dead_letter_exchange_retries_is_copied_once(bus):
     assert take_payloads(bus, 'mine.dead', 1) == [7]
 
 
+@pytest.mark.long
 @in_a_loop
 async def test_a_deleted_dead_letter_queue_returns_with_its_mark(bus):
     async with aio.connect(bus.notifying_url()) as link, link.notifications(pool='mine') as events:
@@ -177,7 +178,9 @@ async def test_a_message_that_the_listener_cannot_read_is_kept(bus):
         bus.publish(b'not JSON', exchange='', key='mine')
         bus.publish(b'deep headers', exchange='', key='mine', deep=nest(16))
         await send(link, 'good')
-        assert (await first(events)).payload == 'good'
+        event = await first(events)
+        assert event.payload == 'good'
+        event.acknowledge()
         await asyncio.to_thread(poll, lambda: 'mine.dead' in bus.queues(), 'the queue')
         letters = await asyncio.to_thread(bus.take, 'mine.dead', 2)
     assert {letter.body: letter.headers['x-celadon-reason'] for letter in letters} == dict.fromkeys([b'not JSON', b'deep headers'], 'unprocessable')
