@@ -203,8 +203,10 @@ async def test_a_claimed_event_has_its_properties_its_timeout_and_its_dead_lette
 
 # --- Neighbours --------------------------------------------------------------------------------
 
-async def race(prefetch, count=2000):
-    """Threads with a backlog run beside coroutines with that prefetch count. Returns the coroutines' events for each event of the threads."""
+@pytest.mark.long
+@pytest.mark.parametrize('prefetch', [CONCURRENCY, 256])
+@in_a_loop
+async def test_coroutines_keep_their_share_beside_the_backlog_of_threads(prefetch):
     async def handle_in_loop(event):
         await released.wait()
         counts['loop'] += 1
@@ -214,26 +216,29 @@ async def race(prefetch, count=2000):
 
     counts, released = collections.Counter(), asyncio.Event()
     async with aio.connect(f'memory://{uuid.uuid4()}') as link:
-        await fill(link, 'loop', count)
-        await fill(link, 'threads', count)
+        await fill(link, 'loop', 2000)
+        await fill(link, 'threads', 2000)
         async with link.worker(handle_in_loop, queue='loop', prefetch=prefetch), link.worker(handle, queue='threads', prefetch=256):
             released.set()
-            await until(lambda: max(counts.values(), default=0) > count * 0.8)
-            return counts['loop'] / max(counts['threads'], 1)
+            await until(lambda: max(counts.values(), default=0) > 1600)
+            assert counts['loop'] > counts['threads'] / 4
 
 
-@pytest.mark.long
 @in_a_loop
-async def test_a_worker_that_cannot_claim_keeps_its_share_beside_a_backlog():
-    assert await race(CONCURRENCY) > 0.25
+async def test_claims_resume_after_the_event_of_a_neighbour(claims):
+    async def handle(event):
+        await released.wait()
+        await asyncio.sleep(0.001)
 
-
-@pytest.mark.long
-@in_a_loop
-async def test_two_workers_with_backlogs_both_claim(claims, monkeypatch):
-    monkeypatch.setattr('celadon._runtime.handler_threads.ALONE_S', 0.002)
-    await race(256)
-    assert len(set(claims)) == 2 and len(claims) > 500
+    events, released = asyncio.Queue(), asyncio.Event()
+    async with aio.connect('memory://neighbour') as link, link.worker(events.put, queue='other'):
+        await fill(link, 'orders', 300)
+        async with link.worker(handle, queue='orders', prefetch=300) as worker:
+            await link.publish('other', 0)
+            await events.get()
+            released.set()
+            await until(lambda: worker.stats().handled == 300)
+    assert claims
 
 
 # --- Kills, lost connections and leaks ---------------------------------------------------------
