@@ -8,7 +8,7 @@
 #include <celadon/base.h>
 
 #define CEL_VERSION_MAJOR 0
-#define CEL_VERSION_MINOR 17
+#define CEL_VERSION_MINOR 18
 #define CEL_VERSION_PATCH 0
 
 /* A version as one number that grows: `#if CEL_VERSION >= CEL_VERSION_OF(0, 2, 0)`. */
