@@ -295,7 +295,7 @@ def test_an_operator_sees_each_task_by_its_name(site):
     site.python('added.enqueue(1)', NEW='1')
     count = lambda task, outcome, queue=QUEUE: read_metrics(worker).get(f'task_seconds_count{{queue="{queue}",task="{task}",outcome="{outcome}"}}', 0)
     with site.start(WORKERS, '--http', '127.0.0.1:0') as worker:
-        assert "of type 'jobs.tasks.fail'" in worker.wait_for('WORKER-HANDLER-FAILED')
+        assert re.search("attempt 1 of task '.+' of type 'jobs.tasks.fail'", worker.wait_for('WORKER-HANDLER-FAILED'))
         assert worker.wait_for(f'moved to queue {DEAD}').endswith('(type jobs.tasks.fail)')
         poll(lambda: count('jobs.tasks.fail', 'success') and count('unknown', 'retry') >= 2, 'the retries')
         assert [count('jobs.tasks.echo', 'success'), count('jobs.tasks.fail', 'failure'), count('jobs.tasks.fail', 'retry')] == [2, 1, 2]
