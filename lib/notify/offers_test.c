@@ -153,7 +153,7 @@ static binding *binding_open(site *s, unsigned concurrency)
 /* Spaces fill the body up to `bytes`. */
 static void add_event(binding *b, int bytes)
 {
-        static char body[32 * 1024];
+        static char body[128 * 1024];
         site *s = b->site;
 
         s->message.body = body;
@@ -332,7 +332,7 @@ TEST(a_worker_with_one_handler_or_without_a_retry_queue_or_without_spare_prefetc
 
 static void add_large_event(binding *b)
 {
-        add_event(b, 16 * 1024 + 1);
+        add_event(b, 64 * 1024 + 1);
 }
 
 static void add_delayed_event(binding *b)
