@@ -55,11 +55,15 @@ def test_metrics_keep_their_types_and_labels():
 
 def test_commands_keep_their_exit_statuses_and_short_flags():
     """Also their names and long flags. Today's page omits repeated flags and statuses, so ask the program."""
+    def list_items(command):
+        """The page lists the flags that all subcommands have under their group."""
+        items = {'', *command['exit_statuses'], *(f'--{flag["name"]}' for flag in command['flags'])}
+        items |= {f'-{flag["letter"]}, --{flag["name"]}' for flag in command['flags'] if 'letter' in flag}
+        return items | set.intersection(*map(list_items, command['verbs'])) if command['verbs'] else items
+
     def offered(group):
         for command in group['verbs']:
-            items = ['', *command['exit_statuses'], *(f'--{flag["name"]}' for flag in command['flags'])]
-            items += [f'-{flag["letter"]}, --{flag["name"]}' for flag in command['flags'] if 'letter' in flag]
-            yield from ((heading, item) for heading in (f'celadon {command["name"]}', 'Shared flags') for item in items)
+            yield from ((heading, item) for heading in (f'celadon {command["name"]}', 'Shared flags') for item in list_items(command))
             yield from offered(command)
 
     released = set()
