@@ -341,11 +341,31 @@ async def test_a_closing_listener_acknowledges_the_events_of_a_collector(url, mo
     kept = []
     async with aio.connect(url) as bus:
         await send(bus, *range(EVENTS))
-        async for event in bus.notifications():
+        events = bus.notifications()
+        async for event in events:
             kept.append(event)
             if len(kept) == EVENTS:
                 break
+        await until(lambda: not events._unsettled)  # until then, the listener holds the last event
         assert await remaining(bus) == [EVENTS - 1]
+
+
+@in_a_loop
+async def test_a_stop_requeues_the_events_of_a_consumer_that_acknowledges_after_its_work(url, monkeypatch):  # noqa: F811
+    async def read(events):
+        async for event in events:
+            waiting.put_nowait(event)
+
+    set_first_wait(monkeypatch, PATIENCE_S * 2)
+    waiting = asyncio.Queue()
+    async with aio.connect(url) as bus:
+        await send(bus, *range(EVENTS))
+        async with bus.notifications() as events:
+            reader = asyncio.create_task(read(events))
+            await until(lambda: waiting.qsize() == EVENTS and events._asking)
+            waiting.get_nowait().acknowledge()
+        await reader
+        assert await remaining(bus) == list(range(1, EVENTS))
 
 
 @in_a_loop
