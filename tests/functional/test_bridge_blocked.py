@@ -178,7 +178,7 @@ def test_the_last_release_replays_a_skipped_event(bus, api, start_bridge, tmp_pa
     api.respond = lambda request: 200
     old = [released_program(), 'bridge']
     assert 'skipped' in subprocess.check_output([*old, 'dead-letters', 'list', bridge.config_path], text=True)
-    subprocess.run([*old, 'replay', bridge.config_path], check=True)
+    subprocess.run([*old, 'replay', bridge.config_path, '--reason', 'skipped'], check=True)
     poll(lambda: accepted(api) == ['pay-1'], 'the replayed payment')
     assert bridge.drain() == 0
     assert bus.queue(DEAD).ready == 0
