@@ -63,6 +63,7 @@ TEST(only_a_job_that_has_begun_has_few_runs)
         } rows[] = {{"500", 0, 4, BRIDGE_MAX_ATTEMPTS},
                     {"timeout", 10 * MINUTE, 4, BRIDGE_MAX_ATTEMPTS},
                     {"broken", 0, 4, BRIDGE_MAX_ATTEMPTS},
+                    {"520", 0, 4, BRIDGE_MAX_ATTEMPTS},
                     {"502", 10 * SECOND, 4, BRIDGE_MAX_ATTEMPTS},
                     {"504", MINUTE, 1, BRIDGE_AMBIGUOUS},
                     {"524", MINUTE, 1, BRIDGE_AMBIGUOUS},
