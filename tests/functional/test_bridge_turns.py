@@ -132,3 +132,19 @@ def test_a_reload_that_lowers_the_prefetch_count_keeps_the_order_of_blocked_keys
     bridge.reload(config(bus, api, prefetch=10, to={'url': api.url, 'timeout': '22s'}))
     assert admin.route('orders')['window'] == 10
     admin.wait_for_note('prefetch count', present=False)
+
+
+@pytest.mark.long
+def test_a_standby_keeps_its_prefetch_count_through_a_reload(bus, api, start):
+    declare(bus, QUORUM)
+    api.respond = lambda request: 500
+    first = start(config(bus, api, prefetch=40))
+    publish(bus, range(60))
+    wait_until_holding(first, 40)
+    second = start(config(bus, api, prefetch=40))
+    for bridge in second, first:
+        bridge.reload(config(bus, api, prefetch=10))
+        Admin(bridge).wait_for_note('keeps its previous prefetch count')
+    wait_until_holding(second, 40)
+    assert second.drain() == 0
+    assert_all_arrive_in_order(api, 60)
