@@ -86,7 +86,8 @@ def test_an_ordered_route_dead_letters_the_event_immediately_without_seeing_the_
     for key in 'card.stored', 'order.paid':
         publish(bus, key, 'amq.topic')
     letter, = bus.take('celadon.dead.partner', 1)
-    assert letter.headers['x-celadon-reason'] == 'unmatched' and '"card.stored"' in letter.headers['x-celadon-error']
+    assert letter.headers['x-celadon-reason'] == 'unmatched' and '"card.stored"; list the key' in letter.headers['x-celadon-error']
+    assert 'for a fanout exchange, list "#"' in letter.headers['x-celadon-error']
     api.answered.wait_for(1)
     assert sent(api) == ['order.paid']
 
