@@ -11,7 +11,7 @@ import typing
 
 import pytest
 
-from parts import Admin, Client, bridge_config, bridge_config, entry_config, poll, process, run_program
+from parts import Admin, Client, bridge_config, entry_config, poll, process, run_program
 from parts.browser import Browser
 from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report
 
