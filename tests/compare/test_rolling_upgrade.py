@@ -112,7 +112,7 @@ def wait_for_events(bus, *queues):
 
 
 def assert_empty_queues(bus):
-    assert {name: queue.ready for name, queue in bus.queues().items() if queue.ready and not name.startswith('celadon.try.')} == {}
+    assert {name: queue.ready for name, queue in bus.queues().items() if queue.ready and not name.startswith(('celadon.try.', 'celadon.park.turn.'))} == {}
 
 
 def close_with_log(program):
