@@ -16,7 +16,7 @@ long = pytest.mark.long
 # A job's leftover waits for the file `released`.
 LEFTOVERS = '''
     import concurrent.futures
-    from celadon._worker import child, leftovers
+    from celadon._children import child, leftovers
 
     def send_mail():
         held(None, None)

@@ -14,7 +14,7 @@ from parts import FileBus, program, run_program
 from parts.worker_command import Application
 from test_python_aio import aio
 
-command_line = pytest.importorskip('celadon._worker.command_line')
+command_line = pytest.importorskip('celadon._command.command_line')
 USAGE = 64
 HELP = json.loads(run_program('help', 'worker', '--json').stdout)
 JOBS = '''

@@ -303,7 +303,7 @@ def test_a_timeout_in_a_query_of_psycopg2_kills_the_child_and_rolls_its_transact
     bus = FileBus(tmp_path / 'bus.db')
     application = django_application(tmp_path, bus.url(), server)
     (tmp_path / 'late.py').write_text(textwrap.dedent('''
-        from celadon._worker import children
+        from celadon._children import children
         from shop import Booking, atomic, connection, logging
         children.GRACE_S = 0.2
 

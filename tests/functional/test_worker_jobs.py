@@ -12,7 +12,7 @@ import time
 import pytest
 
 import celadon
-from celadon._worker import command_line
+from celadon._command import command_line
 from parts import FileBus, on_both_buses, poll, releases
 from parts.example import Example
 from parts.python_service import PYTHON, driver_environment

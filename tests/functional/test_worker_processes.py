@@ -23,7 +23,8 @@ long = pytest.mark.long
 JOBS = '''
 import atexit, contextlib, ctypes, functools, json, multiprocessing, os, resource, signal, socket, subprocess, sys, threading, time
 import celadon
-from celadon._worker import children, worker
+from celadon._children import children
+from celadon._worker import worker
 
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 children.GRACE_S = float(os.getenv('GRACE_S', children.GRACE_S))

@@ -293,7 +293,7 @@ def test_a_slot_that_crashes_its_child_fails_only_an_attempt(site):
 @pytest.mark.parametrize('idle_s, stays', [(0.5, False), (600, True)], ids=['long idle', 'briefly idle'])
 def test_a_schedule_keeps_no_child_that_has_been_idle_for_long(site, idle_s, stays):
     with open(site.folder / 'jobs.py', 'a') as file:
-        file.write(f'\nfrom celadon._worker import children\nchildren.IDLE_S, children.ROUND_S = {idle_s}, 0.05\n')
+        file.write(f'\nfrom celadon._children import children\nchildren.IDLE_S, children.ROUND_S = {idle_s}, 0.05\n')
     with site.replica('--processes', schedule=FAR):
         site.send_slot()
         child = site.await_notes('done')[0]['pid']

@@ -207,7 +207,7 @@ def test_with_more_handlers_a_slot_waits_for_no_task(site, last_slot):
 @pytest.mark.parametrize('cause, error', [('fail', 'OSError'), ('crash', 'SIGKILL')])
 def test_a_failed_slot_is_a_dead_letter_whose_replay_runs_that_slot(site, last_slot, cause, error):
     configure_daily(site, last_slot)
-    site.extend_tasks('from celadon._worker import children\nchildren.IDLE_S = 1')
+    site.extend_tasks('from celadon._children import children\nchildren.IDLE_S = 1')
     (site.folder / cause).touch()
     with site.start(WORKERS) as worker:
         make_due(site, worker, last_slot - DAY)

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Queue workers, and the command `celadon worker`.
+"""Queue workers: the attempts and retries of Bus.worker(), and Service.
 
-This folder has the attempts and retries of Bus.worker(), Service, and the command with its
-frameworks and probes. It may import _aio, _runtime and _common.
+This folder may import _frameworks, _aio, _runtime and _common.
 """

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from celadon._worker import early_exit
+from celadon._children import early_exit
 
 # Of the Mersenne Twister and its init_by_array(), which Python promises to keep.
 WORDS, UNUSED_FIRST_WORD, BASE_SEED = 624, 0x80000000, 19650218

@@ -11,9 +11,8 @@ import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
-from celadon._common import checks
-from celadon._worker import attempts, django_setup, scopes
-from celadon._worker.command_line import (
+from celadon._command import django_setup
+from celadon._command.command_line import (
     FAILED,
     USAGE,
     CommandLine,
@@ -21,6 +20,8 @@ from celadon._worker.command_line import (
     fail,
     suggest,
 )
+from celadon._common import checks
+from celadon._worker import attempts, scopes
 from celadon._worker.worker import Worker
 
 # Takes the bus. The context manager's value is the list of workers.

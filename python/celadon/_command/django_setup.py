@@ -13,7 +13,7 @@ import re
 import subprocess
 import sys
 
-from celadon._worker.command_line import FAILED, fail
+from celadon._command.command_line import FAILED, fail
 
 LOADS_FILE = re.compile(r'''^[^#\n]*(?:dotenv|read_env|\.env['"])''', re.MULTILINE)
 FILE_NAME = re.compile(r'''['"]([-\w./]*env[-\w./]*)['"]''')

@@ -15,9 +15,10 @@ from collections.abc import Callable, Mapping
 from typing import Any, Optional
 
 from celadon._common.log import LOG
-from celadon._worker import django_transactions
-from celadon._worker.django_caches import RedisClients
-from celadon._worker.scopes import Scope
+from celadon._frameworks import django_transactions
+from celadon._frameworks.django_caches import RedisClients
+
+Scope = Callable[[Any], Any]  # takes the event, and returns a context manager
 
 QUERY_PATIENCE_S = 1  # until the warning about a query that outlasts its attempt
 UNUSED_CACHE = 'celadon-unused'  # an alias that no project has
