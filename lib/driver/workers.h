@@ -8,7 +8,7 @@
 
 #include <celadon/transport.h>
 
-/* The list belongs to lib/notify/worker.c. For tasks of the transport's loop. */
+/* The list belongs to lib/worker/worker.c. For tasks of the transport's loop. */
 cel__list *cel__transport_workers(cel_transport *transport);
 
 #endif

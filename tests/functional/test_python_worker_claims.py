@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Claims: a quick handler begins the next prefetched event itself. lib/notify/offers_test.c has the library's side."""
+"""Claims: a quick handler begins the next prefetched event itself. lib/worker/offers_test.c has the library's side."""
 
 import asyncio
 import collections

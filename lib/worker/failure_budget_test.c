@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The budget of moves to the retry queue, and the retry of a lone failure. */
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 #define SPENT "WORKER-BUDGET-SPENT"
 

@@ -2,7 +2,7 @@
  *
  * cel_worker_run() and its dead letters, on memory://. The scripted bus plays a broker that withholds a confirm or denies a publish. */
 #include "driver/predeclared.h"
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 enum { RETRIES, SOURCE, ONLY_SOURCE = 0 }; /* the subscriptions of the scripted bus */
 

@@ -3,8 +3,8 @@
  * Delayed messages on memory://, and a worker's delayed retries. */
 #include "base/delay_format.h"
 #include "base/wall_clock.h"
-#include "notify/test_worker.h"
 #include "notify/worker.h"
+#include "worker/test_worker.h"
 
 #include <string.h>
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The events of a key that is still bound, but that the worker's keys no longer list. */
-#include "notify/test_worker.h"
 #include "wire/copy_format.h"
+#include "worker/test_worker.h"
 
 enum { WAIT_S = 5 * 60, BACKOFF_S = 30 };
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Retries that borrow idle handlers. */
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 enum { EVENTS = 100, JOB_MS = 400, STEP_MS = 100 };
 

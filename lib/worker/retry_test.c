@@ -2,8 +2,8 @@
  *
  * A worker's plain queue and retry queue. */
 #include "base/wall_clock.h"
-#include "notify/test_worker.h"
 #include "notify/worker.h"
+#include "worker/test_worker.h"
 
 #include <stdlib.h>
 #include <string.h>

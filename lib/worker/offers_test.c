@@ -2,7 +2,7 @@
  *
  * Offers, with a binding whose attempts the test ends. A step without fixture_settle() plays a thread that is ahead of the loop. */
 #include "base/delay_format.h"
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 #include <stdio.h>
 #include <stdlib.h>

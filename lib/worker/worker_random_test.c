@@ -2,7 +2,7 @@
  *
  * The worker's goals, with random events, outages, restarts and clock jumps: every good event is handled, and every bad event is kept. Bad
  * events hardly delay good events, and an outage gets a limited number of calls. */
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The bindings and consumers of a worker's plain queue. tests/functional/test_worker_queues.py has the cases that need RabbitMQ. */
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 #include <string.h>
 

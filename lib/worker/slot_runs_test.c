@@ -2,7 +2,7 @@
  *
  * The runs of a failing slot in a worker whose queue belongs to a schedule. */
 #include "driver/schedule_queues.h"
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 
 enum { MINUTE_S = 60 };
 

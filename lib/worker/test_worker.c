@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "notify/test_worker.h"
+#include "worker/test_worker.h"
 #include "base/wall_clock.h"
 
 #include <stdio.h>

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * For tests: a worker in simulated time, on memory:// or on a scripted bus. */
-#ifndef CEL_NOTIFY_TEST_WORKER_H
-#define CEL_NOTIFY_TEST_WORKER_H
+#ifndef CEL_WORKER_TEST_WORKER_H
+#define CEL_WORKER_TEST_WORKER_H
 
 #include "bus.h"
 #include "test.h"

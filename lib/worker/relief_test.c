@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A worker during a resource alarm, in which the broker confirms no copy. */
-#include "notify/test_queue.h"
+#include "worker/test_queue.h"
 
 enum { HANDLERS = 4 };
 
