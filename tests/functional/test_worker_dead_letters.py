@@ -50,8 +50,8 @@ def list_reasons(url, *flags):
 
 
 def set_the_manuals_policy(bus):
-    pages = ''.join(page.read_text() for page in ROOT.glob('docs/*/workers.md'))
-    command = re.search(r'^rabbitmqctl (set_policy .*?)^```', pages, re.MULTILINE | re.DOTALL)[1]
+    page = (ROOT / 'docs/reference/worker-failures.md').read_text()
+    command = re.search(r'^rabbitmqctl (set_policy .*?)^```', page, re.MULTILINE | re.DOTALL)[1]
     words = shlex.split(command.replace('\\\n', '').replace('-p /', f'-p {bus.name}').replace('inventory-events', POOL))
     bus.broker.ctl(*words)
     return json.loads(words[-1])

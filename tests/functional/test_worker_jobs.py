@@ -234,7 +234,7 @@ def test_a_unit_test_creates_a_stopping_event(kind):
 def test_the_pages_import_makes_each_row_once_through_deploys_and_a_kill(bus, tmp_path):
     """Each file is a FIFO, so the test decides when a step ends."""
     files = [tmp_path / f'{number}.gpx' for number in range(12)]
-    (tmp_path / 'imports.py').write_text(block_below('Long jobs and deploys', (ROOT / 'docs/reference/workers.md').read_text()))
+    (tmp_path / 'imports.py').write_text(block_below('Long jobs and deploys', (ROOT / 'docs/reference/worker-failures.md').read_text()))
     with contextlib.closing(sqlite3.connect(tmp_path / 'workouts.db')) as database:
         database.executescript('CREATE TABLE imports (job TEXT PRIMARY KEY, done INTEGER); CREATE TABLE workouts (text TEXT)')
     for file in files:
