@@ -40,8 +40,8 @@ def test_the_first_entry_needs_no_commit():
 
 
 def test_a_change_begins_with_the_label_of_its_group():
-    text = '## 1.1.0\n\nA summary.\n\n**Action needed**\n\n- A step.\n\n**Fixed**\n\n- A crash.\n- A leak.\n'
-    assert re.findall(r'  \* (.*)', convert(text, '1.1.0').stdout) == ['Action needed: A step.', 'Fixed: A crash.', 'Fixed: A leak.']
+    text = '## 1.1.0\n\nA summary.\n\n**Added**\n\n- A key.\n\n**Fixed**\n\n- A crash.\n- A leak.\n'
+    assert re.findall(r'  \* (.*)', convert(text, '1.1.0').stdout) == ['Added: A key.', 'Fixed: A crash.', 'Fixed: A leak.']
 
 
 def test_an_entry_of_a_later_version_is_left_out():
