@@ -16,7 +16,11 @@ import contextlib
 import importlib
 import time
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from django.conf import LazySettings
+    from django.core.cache import BaseCache, CacheHandler
 
 CLIENT = '_cache'  # a cached property of RedisCache
 REUSE_S = 3
@@ -57,14 +61,14 @@ def _disconnect(client: object) -> None:
 class RedisClients:
     """Each method works on the caches of the calling attempt."""
 
-    def __init__(self, settings: Any):
+    def __init__(self, settings: LazySettings):
         self._idle: dict[str, list[object]] = {
             alias: [] for alias, options in settings.CACHES.items() if _is_redis(options)
         }
         if self._idle:
-            self._caches = importlib.import_module('django.core.cache').caches
+            self._caches: CacheHandler = importlib.import_module('django.core.cache').caches
 
-    def _list_caches(self) -> Iterator[tuple[Any, list[object]]]:
+    def _list_caches(self) -> Iterator[tuple[BaseCache, list[object]]]:
         """Each cache with its idle clients. A constructor's error concerns only the handlers that
         use that cache."""
         for alias, idle in self._idle.items():

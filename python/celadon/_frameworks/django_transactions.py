@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Optional
 
 if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper
+    from django.db.utils import ConnectionHandler
 
 PQTRANS_INERROR = 3  # libpq's status of an aborted transaction
 ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
@@ -24,7 +25,8 @@ ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 def list_used_connections() -> list[BaseDatabaseWrapper]:
     """An unused database may lack its driver. Django before 4.1 cannot omit such a database."""
     options = {'initialized_only': True} if sys.modules['django'].VERSION >= (4, 1) else {}
-    return list(sys.modules['django.db'].connections.all(**options))
+    connections: ConnectionHandler = sys.modules['django.db'].connections
+    return list(connections.all(**options))
 
 
 def _list_open() -> list[BaseDatabaseWrapper]:
@@ -58,8 +60,9 @@ def end_open_blocks(error: Optional[BaseException]) -> None:
     if not _list_open():
         return
     end_abandoned_generators(error)
+    connections: ConnectionHandler = sys.modules['django.db'].connections
     for connection in _list_open():
-        del sys.modules['django.db'].connections[connection.alias]
+        del connections[connection.alias]
         with contextlib.suppress(sys.modules['django.db'].Error):
             connection.close()
     if error is None:

@@ -12,11 +12,14 @@ import importlib
 import inspect
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any, Optional
+from typing import TYPE_CHECKING, Any, Optional
 
 from celadon._common.log import LOG
 from celadon._frameworks import django_transactions
 from celadon._frameworks.django_caches import RedisClients
+
+if TYPE_CHECKING:
+    from django.db.utils import ConnectionHandler
 
 Scope = Callable[[Any], Any]  # takes the event, and returns a context manager
 
@@ -33,7 +36,7 @@ class DjangoRequest:
     """As under ASGI, an attempt of a coroutine has its own thread, and so its own connections."""
 
     def __init__(self, redis_clients: RedisClients):
-        self._db = sys.modules['django.db']
+        self._connections: ConnectionHandler = sys.modules['django.db'].connections
         self._redis_clients = redis_clients
 
     def _begin(self) -> None:
@@ -53,7 +56,7 @@ class DjangoRequest:
             connection.queries_log.clear()
             connection.close_if_unusable_or_obsolete()
             if has_tenants(connection):  # as that library's middleware does for a request
-                connection.set_schema_to_public()
+                connection.set_schema_to_public()  # type: ignore[attr-defined]
         self._begin()
 
     def __exit__(self, kind: object, error: Optional[BaseException], frames: object) -> None:
@@ -71,7 +74,7 @@ class DjangoRequest:
         try:
             django_transactions.end_open_blocks(error)
         finally:
-            self._db.connections.close_all()
+            self._connections.close_all()
 
     async def __aenter__(self) -> None:
         self._begin()
