@@ -13,7 +13,7 @@ from test_readme import ROOT, home  # noqa: F401 (a fixture)
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize('guide', ['batches', 'message-ordering', 'webhook-inbox'])
+@pytest.mark.parametrize('guide', ['batches', 'concurrency', 'message-ordering', 'retries', 'tenant-isolation', 'webhook-inbox'])
 def test_the_run_of_a_guide_prints_what_the_guide_shows(guide, bus):
     ports = {port: str(process.free_port()) for port in ('8080', '8090')}
     page = re.sub('|'.join(ports), lambda found: ports[found[0]], (ROOT / f'docs/guides/{guide}.md').read_text())
