@@ -32,8 +32,9 @@ class Postgres:
         self._stop()
 
     @contextlib.contextmanager
-    def outage(self):
-        self._stop()
+    def outage(self, crashes=False):
+        """A crash loses the commits that have not waited for the disk."""
+        self._stop(signal.SIGQUIT if crashes else signal.SIGINT)
         try:
             yield
         finally:
@@ -46,8 +47,8 @@ class Postgres:
         self._server = self._spawn('postgres', '-D', 'data', self._fsync, '-h', '', '-k', self._folder)
         poll(lambda: subprocess.run([self._programs / 'pg_isready', '-q', '-h', self._folder], check=False).returncode == 0, 'PostgreSQL')
 
-    def _stop(self):
-        process.end(self._server, signal.SIGINT)
+    def _stop(self, how=signal.SIGINT):
+        process.end(self._server, how)
 
     def query(self, statement):
         """The rows of the result, if the statement has a result."""
