@@ -374,3 +374,16 @@
     celadon_worker_handled_total{queue="s"}: 0x13 1x16
     celadon_worker_task_seconds_count{queue="s",task="t",outcome="failure"}: _x13 1x17
     celadon_worker_task_seconds_count{queue="s",task="t",outcome="success"}: _x14 1x16
+- name: failed Django tasks wait in their records, also through a restart of the only worker
+  firing: [CeladonWorkerTasksFailed]
+  series:
+    celadon_worker_failed_tasks{queue="q"}: 0x10 2x13 stale
+    celadon_worker_failed_tasks{queue="q",instance="b"}: _x28 2x2
+- name: an operator has dismissed the failed Django tasks
+  firing: []
+  series:
+    celadon_worker_failed_tasks{queue="q"}: 2x28 0x1
+- name: a Django task has only just failed
+  firing: []
+  series:
+    celadon_worker_failed_tasks{queue="q"}: 0x24 1x5

@@ -21,6 +21,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 ALERTS = ROOT / 'monitoring/alerts.yaml'
 RULES = {rule['alert']: rule for group in yaml.safe_load(ALERTS.read_text())['groups'] for rule in group['rules'] if 'alert' in rule}
 DASHBOARD = json.loads((ROOT / 'monitoring/dashboard.json').read_text())
+WORKER_PANEL, = [panel for panel in DASHBOARD['panels'] if panel['title'] == 'Failed Django tasks']
 
 
 def check_rules(folder, rule_files, interval, tests):
@@ -125,6 +126,13 @@ def test_the_tile_of_waiting_events_adds_ready_held_and_prefetched_events(tmp_pa
 
 
 @pytest.mark.long
+def test_the_panel_of_failed_tasks_counts_a_task_once_for_all_workers(tmp_path):
+    inputs = [{'series': f'celadon_worker_failed_tasks{{job="shop",instance="{name}",queue="q"}}', 'values': '3'} for name in 'ab']
+    check = {'expr': WORKER_PANEL['targets'][0]['expr'], 'eval_time': '0m', 'exp_samples': [{'labels': '{job="shop",queue="q"}', 'value': 3}]}
+    check_rules(tmp_path, [], '1m', [{'interval': '1m', 'input_series': inputs, 'promql_expr_test': [check]}])
+
+
+@pytest.mark.long
 def test_every_query_runs_in_a_prometheus_that_scrapes_a_bridge(tmp_path, api, ask):
     bus = FileBus(tmp_path / 'bus.db')
     certificate, key = Certificates(str(tmp_path)).client('celadon', days=-1)
@@ -156,7 +164,7 @@ def test_every_query_runs_in_a_prometheus_that_scrapes_a_bridge(tmp_path, api, a
         for metric in metrics - {'celadon_bridge_divert_info'}:
             poll(lambda: query(metric), metric)
         for panel in DASHBOARD['panels']:
-            for target in panel['targets']:
+            for target in () if panel is WORKER_PANEL else panel['targets']:
                 expression = re.sub(r'\$(job|instance|route)', '.*', target['expr']).replace('$__rate_interval', '1m')
                 poll(lambda: query(expression), f'data in the panel "{panel["title"]}"')
         for variable in DASHBOARD['templating']['list'][1:]:
