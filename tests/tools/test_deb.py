@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from parts.python_package import list_built_files, list_files
+
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build'))
 MADE = 1_000_000_000
@@ -80,6 +82,12 @@ def test_the_packages_have_the_time_of_the_version_and_no_trace_of_the_folder_th
     for file in debug:
         subprocess.run(['objcopy', '--decompress-debug-sections', file], check=True)
     assert debug and not [file for file in files if str(ROOT).encode() in file.read_bytes()]
+
+
+def test_the_packages_have_each_file_of_the_python_package(debs, tmp_path):
+    package, = [deb for deb in debs if deb.name.startswith('python3-celadon_')]
+    subprocess.run(['dpkg-deb', '--extract', package, tmp_path], check=True)
+    assert list_files(tmp_path / 'usr/lib/python3/dist-packages/celadon') == list_built_files()
 
 
 def test_the_binaries_of_the_packages_are_hardened(debs, tmp_path):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from parts import bridge_config, process, route
+from parts.python_package import list_built_files, list_files
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get('CELADON_BUILD', ROOT / 'build'))
@@ -153,13 +154,9 @@ def test_the_installed_program_runs_a_worker(installed, library):
     assert Path(found.strip()) == package.parent
 
 
-def list_files(package):
-    return {path.relative_to(package) for path in package.rglob('*.*') if path.suffix != '.pyc' and path.name != 'meson.build'}
-
-
 def test_each_file_of_the_python_package_is_installed(installed):
     package, = installed[0].rglob('celadon/oslo.py')
-    assert list_files(package.parent) == list_files(ROOT / 'python/celadon') | {Path('_core.abi3.so')}
+    assert list_files(package.parent) == list_built_files()
 
 
 def make_sdist(folder):

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from parts import RabbitMQ, bridge_config, process, releases, route
+from parts.python_package import list_built_files, list_files
 
 ROOT = Path(__file__).resolve().parents[2]
 PYTHON = '/usr/bin/python3'
@@ -54,6 +55,11 @@ def test_the_module_and_the_program_are_hardened(installed):
     programs = [file for file in installed.rglob('celadon') if file.is_file() and file.read_bytes().startswith(b'\x7fELF')]
     assert programs
     output(ROOT / 'tools/check-hardening', module, *programs)
+
+
+def test_the_wheel_has_each_file_of_the_python_package(installed):
+    package, = installed.glob('lib/python3*/site-packages/celadon')
+    assert list_files(package) == list_built_files()
 
 
 def test_oslo_messaging_calls_and_notifies_by_it(run, installed, bus):
