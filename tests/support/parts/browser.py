@@ -54,15 +54,22 @@ class Browser:
     def resize(self, width, height=900):
         self._ask('POST', '/window/rect', {'width': width, 'height': height})
 
+    def _command(self, name, **parameters):
+        self._ask('POST', '/goog/cdp/execute', {'cmd': name, 'params': parameters})
+
     @contextlib.contextmanager
-    def as_phone(self):
-        """To be used in a `with`: the screen has 390 by 844 pixels. A window cannot become that narrow."""
-        metrics = {'width': 390, 'height': 844, 'deviceScaleFactor': 0, 'mobile': True}
-        self._ask('POST', '/goog/cdp/execute', {'cmd': 'Emulation.setDeviceMetricsOverride', 'params': metrics})
+    def emulate(self, width, height, scheme=''):
+        """To be used in a `with`. A window cannot become as narrow as a phone. `scheme` is 'light' or 'dark'."""
+        self._command('Emulation.setDeviceMetricsOverride', width=width, height=height, deviceScaleFactor=0, mobile=True)
+        self._command('Emulation.setEmulatedMedia', features=[{'name': 'prefers-color-scheme', 'value': scheme}])
         try:
             yield
         finally:
-            self._ask('POST', '/goog/cdp/execute', {'cmd': 'Emulation.clearDeviceMetricsOverride', 'params': {}})
+            self._command('Emulation.setEmulatedMedia', features=[])
+            self._command('Emulation.clearDeviceMetricsOverride')
+
+    def as_phone(self):
+        return self.emulate(390, 844)
 
     def run(self, script, *arguments):
         """What a function with this body returns on the page."""
