@@ -13,7 +13,7 @@ from parts import PATIENCE_S, poll, process
 from parts.postgres import Postgres
 from parts.worker_command import Application, WorkerProcess
 
-PAGE = (ROOT / 'docs/python/django-tasks.md').read_text()
+PAGE = ''.join((ROOT / f'docs/{folder}/django-tasks.md').read_text() for folder in ('python', 'reference'))
 WORKERS = 'celadon.django:workers'
 QUEUE, DEAD = 'shop.default', 'shop.default.dead'
 # The libraries, and the package from which the project imports `task`.

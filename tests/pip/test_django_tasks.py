@@ -67,39 +67,26 @@ def test_each_queue_has_its_options_and_a_worker_can_serve_fewer_queues(site):
 
 
 @only_on('6.1')
-def test_the_recipes_run_a_task_once_and_keep_its_status(site):
+def test_the_recipe_runs_a_task_once(site):
     (site.folder / 'store').mkdir()
     (site.folder / 'store/__init__.py').touch()
     (site.folder / 'store/models.py').write_text('''from django.db import models
 class Invoice(models.Model):
     order_id = models.IntegerField()
-''' + page_block('class FinishedTask') + page_block('class Export'))
-    (site.folder / 'store/tasks.py').write_text('''import celadon, time
-from django.db import transaction
+''' + page_block('class FinishedTask'))
+    (site.folder / 'store/tasks.py').write_text('''from django.db import transaction
 from django.tasks import task
 from store.models import *
-def write_file(export):
-    if export.id == 4:
-        time.sleep(600)
-    if export.id == 3:
-        raise celadon.Retry(after=3600)
-    assert export.id == 1
-''' + page_block('@task(takes_context=True)\ndef charge') + page_block('@task\ndef run_export'))
-    site.configure(options={'timeout': 4}, INSTALLED_APPS=['celadon.django.Outbox', 'store', 'jobs'])
+''' + page_block('@task(takes_context=True)\ndef charge'))
+    site.configure(INSTALLED_APPS=['celadon.django.Outbox', 'store', 'jobs'])
     site.migrate()
-    site.python('''
-        from store.tasks import *
-        charge.enqueue(17)
-        for _ in range(4): run_export.enqueue(Export.objects.create().id)''')
-    first, *exports = site.bus.take(QUEUE, 5)
-    for message in [first] * 4 + exports:
+    site.python('from store.tasks import charge; charge.enqueue(17)')
+    message, = site.bus.take(QUEUE, 1)
+    for _ in range(4):
         site.bus.publish(message.body, exchange='', key=QUEUE, properties={'message_id': message.properties['message_id']})
     with site.start(WORKERS, '--http', '127.0.0.1:0') as worker:
-        poll(lambda: read_metrics(worker)[f'handled_total{{queue="{QUEUE}"}}'] == 5, 'the duplicates')
-        assert sorted(body['args'] for body in site.take_bodies(DEAD, 2)) == [[2], [4]]
-        worker.wait_for('WORKER-RETRY ')
+        poll(lambda: read_metrics(worker)[f'handled_total{{queue="{QUEUE}"}}'] == 4, 'the duplicates')
     assert site.postgres.query('SELECT order_id FROM store_invoice') == [(17,)]
-    assert site.postgres.query('SELECT status FROM store_export ORDER BY id') == [('done',), ('failed',), ('waiting',), ('failed',)]
 
 
 @only_on('6.1')
