@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The project of bench/django-tasks and bench/task-rates, which pass each contender's settings as JSON."""
+"""The project of bench/django-tasks, bench/task-rates and bench/task-records, which pass each contender's settings as JSON."""
 import json
 import os
 
