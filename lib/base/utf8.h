@@ -28,6 +28,21 @@ static inline size_t cel__utf8_read(const uint8_t *at, size_t left, uint32_t *re
         return n;
 }
 
+/* Skip the characters of two or three bytes whose first byte rules out an overlong form and a surrogate. Those are the letters of most
+ * alphabets. */
+static inline const uint8_t *cel__utf8_skip_letters(const uint8_t *at, const uint8_t *end)
+{
+        while (end - at >= 3 && (at[1] & 0xc0) == 0x80) {
+                if (at[0] >= 0xc2 && at[0] <= 0xdf)
+                        at += 2;
+                else if (at[0] >= 0xe1 && at[0] <= 0xec && (at[2] & 0xc0) == 0x80)
+                        at += 3;
+                else
+                        break;
+        }
+        return at;
+}
+
 static inline bool cel__is_utf8(const char *text, size_t n)
 {
         const uint8_t *bytes = (const uint8_t *)text;
