@@ -128,6 +128,17 @@ static inline const char *cel__json_said(const cel__json *text, size_t *ret_n, c
         return *ret_copy;
 }
 
+/* The reader has checked that an INTEGER fits. */
+static inline int64_t cel__json_integer(const cel__json *integer)
+{
+        bool is_negative = *integer->begin == '-';
+        int64_t below = 0; /* accumulate negatively: INT64_MIN has no positive counterpart */
+
+        for (const char *at = integer->begin + is_negative; at < integer->end; at++)
+                below = below * 10 - (*at - '0');
+        return is_negative ? below : -below;
+}
+
 /* The value of an integer or a real, independent of the locale. NaN: out of memory. */
 double cel__json_real(const cel__json *number);
 

@@ -9,17 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The reader has checked that the integer fits. */
-static json_int_t integer_of(const cel__json *integer)
-{
-        bool is_negative = *integer->begin == '-';
-        json_int_t below = 0; /* accumulate negatively: INT64_MIN has no positive counterpart */
-
-        for (const char *at = integer->begin + is_negative; at < integer->end; at++)
-                below = below * 10 - (*at - '0');
-        return is_negative ? below : -below;
-}
-
 static inline json_t *string_of(const cel__json *text)
 {
         cel_auto_free char *copy = NULL;
@@ -38,7 +27,7 @@ __attribute__((always_inline)) static inline json_t *value_of(const cel__json *i
         case CEL__JSON_WORD:
                 return string_of(item);
         case CEL__JSON_INTEGER:
-                return json_integer(integer_of(item));
+                return json_integer(cel__json_integer(item));
         case CEL__JSON_REAL:
                 return json_real(cel__json_real(item));
         case CEL__JSON_ARRAY:

@@ -8,6 +8,7 @@ import decimal
 import enum
 import http
 import json
+import os
 import random
 import struct
 import sys
@@ -222,3 +223,79 @@ def test_a_payload_equals_json_loads(rng, encoding):
                 aio.Message(body).payload
         else:
             assert aio.Message(body).payload == expected
+
+
+def random_number(rng):
+    """Its digits end on either side of the reader's limits for an exact division, an integer and a double."""
+    def digits():
+        return ''.join(rng.choices('0123456789', k=rng.choice([1, 2, rng.randrange(1, 22), rng.randrange(1, 330)])))
+
+    exponent = rng.choice('eE') + rng.choice(['', '+', '-']) + str(rng.choice([rng.randrange(100), rng.randrange(400)]))
+    return rng.choice(['', '-']) + str(int(digits())) + rng.choice(['', '.' + digits(), '.' + digits()]) + rng.choice(['', '', exponent])
+
+
+def damage(rng, body):
+    at = rng.randrange(len(body))
+    piece = rng.choice([b'', rng.randbytes(1), rng.randbytes(3), b'\\u%04X' % rng.randrange(0xd7f0, 0xe010), b'\\u0000', *b'" \\ , : ] } . - 0 e NaN'.split()])
+    return body[:at] + piece + body[at + rng.randrange(2):]
+
+
+def outcome(loads, text):
+    """Unlike ==, repr() compares the types, the order of the keys, and the sign of a zero."""
+    try:
+        return repr(loads(text))
+    except ValueError as error:
+        return type(error), str(error)
+
+
+def test_the_json_reader_reads_usual_texts_itself_and_equals_json_loads_also_for_damaged_texts(rng):
+    for _ in range(1500):
+        value = json.loads(json.dumps([random_value(rng, 3)], default=str))
+        text = json.dumps(value, ensure_ascii=rng.random() < 0.5, indent=rng.choice([None, None, 1, '\t']))
+        if '\\u0000' not in text:  # which is rare in a key
+            assert repr(celadon._core.read_json(text)) == repr(celadon._core.read_json(text.encode())) == repr(value)
+        for other in text, damage(rng, text.encode()), damage(rng, text.encode()), random_number(rng), f'[{random_number(rng)}]':
+            assert outcome(celadon._common.messages.loads, other) == outcome(json.loads, other), other
+
+
+def test_the_json_reader_judges_utf_8_as_python_does():
+    for first in range(0x7f, 0x100):
+        for second in 0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0:
+            for rest in b'', b'\x80', b'\xc0', b'\xbf\xbf':
+                body = b'"%c%c%bab"' % (first, second, rest)
+                assert outcome(celadon._common.messages.loads, body) == outcome(json.loads, body), body
+
+
+def test_the_json_reader_leaves_rare_texts_to_python():
+    for text in '[NaN]', '[-Infinity]', '[1e999]', f'[{2**63}]', '["\\ud800"]', '["\ud800"]', '{"\\u0000": 1}', '[' * 101 + ']' * 101, b'\xef\xbb\xbf[]':
+        assert celadon._core.read_json(text) is None
+        assert repr(celadon._common.messages.loads(text)) == repr(json.loads(text))
+    assert celadon._core.read_json('[' * 100 + ']' * 100)
+    assert celadon._core.read_json('{"a": [1], "b": "\\u0000", "a": {}}') == {'a': {}, 'b': '\0'}
+
+
+def test_the_json_reader_confuses_no_keys_that_differ_in_one_character_or_in_their_length():
+    keys = ['k' * length for length in range(70)] + [f'{"k" * before}{letter}{"k" * after}' for before in range(34) for after in range(34) for letter in 'xyü']
+    value = {key: number for number, key in enumerate(keys)}
+    for _ in range(2):  # the second text finds some keys in the cache
+        assert celadon._core.read_json(json.dumps(value, ensure_ascii=False)) == value
+
+
+def test_the_json_reader_keeps_no_memory_after_a_success_or_an_error():
+    def read(numbers):
+        for number in numbers:
+            text = f'{{"key {number}": [1.5, "ü\\n", 1000, {{"{"long" * 20}": []}}], "key {number}": [[]]'
+            assert celadon._core.read_json(text + '}') and celadon._core.read_json(text) is None
+
+    read(range(20_000))  # fills the cache of keys
+    before = sys.getallocatedblocks()
+    read(range(20_000, 25_000))
+    assert sys.getallocatedblocks() - before < 500
+
+
+def test_a_generated_message_id_is_a_uuid_of_version_4(monkeypatch, rng):
+    for _ in range(200):
+        entropy = rng.randbytes(16)
+        with monkeypatch.context() as patch:
+            patch.setattr(os, 'urandom', lambda _: entropy)
+            assert celadon._common.messages.new_id() == str(uuid.UUID(bytes=entropy, version=4))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import itertools
-import uuid
 from collections.abc import Sequence
 from typing import Any, Optional
 
@@ -67,7 +66,7 @@ class Notifier:
         )
         text = messages.write(
             {
-                'message_id': str(uuid.uuid4()),
+                'message_id': messages.new_id(),
                 'publisher_id': self.publisher_id,
                 'event_type': event_type,
                 'priority': priority.upper(),

@@ -2,7 +2,6 @@
 """oslo.messaging's driver interface, and the messages that the driver sends."""
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, Optional
@@ -48,7 +47,7 @@ class Sending:
         return oslo_messaging.MessageDeliveryFailure(text)
 
     def _read(self, text: Optional[str]) -> Any:
-        reply = json.loads(text) if text else {}
+        reply = messages.loads(text) if text else {}
         if reply.get('failure'):
             raise common.deserialize_remote_exception(
                 reply['failure'], self._driver._allowed_remote_exmods
