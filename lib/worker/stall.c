@@ -2,6 +2,7 @@
  *
  * A worker is stalled if failing or hanging events have held all its handlers, or all its prefetch slots, for a minute. A worker is also
  * stalled while its plain queue is missing. */
+#include "base/log_subject.h"
 #include "notify/worker.h"
 
 #include <celadon/log.h>
@@ -64,6 +65,7 @@ void stall_check(cel_ctx *ctx, worker *w)
         if (w->binding.on_stall && (stall == STALL_NONE || w->stall == STALL_NONE))
                 w->binding.on_stall(stall != STALL_NONE, w->arg);
         w->stall = stall;
+        cel__log_subject = stall == STALL_BAD_EVENTS ? w->name : NULL;
         if (stall == STALL_MISSING_QUEUE)
                 cel_error(ctx, "WORKER-STALLED",
                           "queue %s was deleted, or its node is down, so new events may be lost: restore the "
@@ -78,4 +80,5 @@ void stall_check(cel_ctx *ctx, worker *w)
                         w->name, w->concurrency, remedy_for_stall(w, in_handlers));
         else
                 cel_info(ctx, "WORKER-RESUMED", "queue %s: the worker is no longer stalled", w->name);
+        cel__log_subject = NULL;
 }

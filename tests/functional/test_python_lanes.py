@@ -46,7 +46,7 @@ async def main():
 
     async with celadon.aio.connect('memory://') as bus:
         worker = bus.worker(print, queue='orders')
-        worker._pool = types.SimpleNamespace(lanes=lanes, stop_lending=lambda: None)
+        worker.hooks.pool = types.SimpleNamespace(lanes=lanes, begin_stop=lambda: None)
         worker._take = lambda arrived: [arrivals.put_nowait(arrival) for arrival, _ in arrived]
         async with worker:
 SCENARIO

@@ -170,7 +170,7 @@ async def test_a_stopped_handlers_event_is_requeued_uncommitted_and_uses_no_atte
         for handler in work_until_stopping, work_in_a_coroutine, swallow, swallow_in_a_coroutine, stop_in_a_group:
             async with link.worker(handler, queue=QUEUE, max_attempts=1, backoff=[3600], around=[transaction] * has_around) as worker:
                 await link.publish(QUEUE, {})
-                await until(lambda: worker._attempts)
+                await until(lambda: worker.activity.running)
             assert (worker.stats().handled, worker.stats().retried, committed) == (0, 0, []), handler
             assert [message.headers for message in await asyncio.to_thread(file_bus.take, QUEUE)] == [{}], handler
     assert not caplog.records
@@ -211,7 +211,7 @@ async def test_stopping_without_a_stop_is_an_ordinary_failure(file_bus):
 async def test_15_stops_make_a_dead_letter_only_before_rabbitmq_4_3(bus):
     async def is_dead_lettered_at_the_next_start():
         async with working(bus.url(), work_in_a_coroutine, quorum=True) as (_, worker):
-            await until(lambda: worker._attempts or worker.stats().dead_lettered)
+            await until(lambda: worker.activity.running or worker.stats().dead_lettered)
         return worker.stats().dead_lettered
 
     await asyncio.to_thread(celadon.publish, bus.url(), QUEUE, 'job', declare=True, quorum=True)

@@ -159,5 +159,5 @@ def prepare_workers(line: CommandLine, workers: Any, bus: object) -> Sequence[Wo
         fail(FAILED, f'{line.target} must yield one list of all its workers: [bus.worker(...)]')
     for worker in workers:
         name = line.target if line.worker_flags else f'the handler of the {worker.name}'
-        worker._keywords = _find_keywords(worker._handler, bus, name)
+        worker.job.keywords = _find_keywords(worker.job.handler, bus, name)
     return tuple(workers)

@@ -2,7 +2,6 @@
 """The HTTP server of `celadon worker --http`. Its threads respond while the loop is blocked."""
 from __future__ import annotations
 
-import collections
 import contextlib
 import http.server
 import os
@@ -10,8 +9,9 @@ import socket
 import socketserver
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
 
 from celadon import _core
 from celadon._worker import task_metrics
@@ -20,107 +20,110 @@ from celadon._worker.worker import Worker
 
 CONNECTIONS_MAX = 64
 IDLE_S = 5
-METRICS = {
-    'stalled': '1 while the worker is stalled.',
-    'handled_total': 'Successful attempts.',
-    'retried_total': 'Failed attempts whose event is retried.',
-    'dead_lettered_total': 'Events moved to NAME.dead, and tasks that have become FAILED records.',
-}
-SCHEDULE_METRICS = {  # in the order of _core.read_schedule_state()
-    'schedule_active': '1 while this process publishes the slots.',
-    'schedule_overdue_seconds': 'The age of the oldest unpublished slot, or 0.',
-    'schedule_skipped_slots_total': 'Overdue slots without their own run.',
-}
 LABEL_ESCAPES = str.maketrans({'\\': r'\\', '"': r'\"', '\n': r'\n'})
+Samples = Iterable[tuple[str, float]]  # the part of a series after the metric's name, and its value
 
 
-def _describe_metric(name: str, meaning: str, kind: str = '') -> str:
-    kind = kind or ('counter' if name.endswith('_total') else 'gauge')
-    return f'# HELP celadon_worker_{name} {meaning}\n# TYPE celadon_worker_{name} {kind}\n'
+class Metric(NamedTuple):
+    name: str
+    kind: str
+    meaning: str
+    read: Callable[[Any], Samples]  # a metric without samples is omitted
+    merge: Callable[[list[float]], float] = sum  # two workers can share a queue or a schedule
+    format: str = ''
 
 
-def _format_metrics(service: Service, workers: Sequence[Worker]) -> Iterator[str]:
-    yield _describe_metric('ready', '1 while /readyz returns 200.')
-    yield f'celadon_worker_ready {service.health().ready:d}\n'
-    for name, meaning in METRICS.items():
-        totals: collections.Counter[str] = collections.Counter()  # two workers can share a queue
-        for worker in workers:
-            totals[worker._source.queue] += getattr(worker.stats(), name.removesuffix('_total'))
-        yield _describe_metric(name, meaning)
-        for queue, total in totals.items():
-            yield f'celadon_worker_{name}{{queue="{queue.translate(LABEL_ESCAPES)}"}} {total}\n'
-    yield from _format_oldest_attempts(workers)
-    yield from _format_lost_children(workers)
-    yield from _format_schedules(workers)
-    yield from _format_durations(workers)
-    yield from _format_outbox()
+def _label(**labels: str) -> str:
+    pairs = (f'{name}="{value.translate(LABEL_ESCAPES)}"' for name, value in labels.items())
+    return '{' + ','.join(pairs) + '}'
 
 
-def _format_oldest_attempts(workers: Sequence[Worker]) -> Iterator[str]:
-    ages_s: dict[str, float] = {}
-    for worker in workers:
-        queue = worker._source.queue.translate(LABEL_ESCAPES)
-        running = (attempt.measure_s() for attempt in worker._attempts.copy())
-        ages_s[queue] = max([ages_s.get(queue, 0), *running])
-    yield _describe_metric('oldest_attempt_seconds', 'The age of the oldest running attempt, or 0.')
-    for queue, age_s in ages_s.items():
-        yield f'celadon_worker_oldest_attempt_seconds{{queue="{queue}"}} {age_s:.3f}\n'
+def _read_ready(service: Service) -> Samples:
+    yield '', service.health().ready
 
 
-def _format_lost_children(workers: Sequence[Worker]) -> Iterator[str]:
-    totals: collections.Counter[str] = collections.Counter()  # by labels
-    for worker in workers:
-        queue = worker._source.queue.translate(LABEL_ESCAPES)
-        for cause, count in worker._pool.losses.items() if worker._pool else ():
-            totals[f'queue="{queue}",cause="{cause}"'] += count
-    if totals:
-        yield _describe_metric('processes_lost_total', 'Child processes that have failed.')
-    for labels, total in totals.items():
-        yield f'celadon_worker_processes_lost_total{{{labels}}} {total}\n'
+def _read_outboxes(service: Service) -> Samples:
+    for alias, enqueued_at in task_metrics.oldest_rows.copy().items():
+        yield _label(database=alias), max(time.time() - enqueued_at, 0)
 
 
-def _format_schedules(workers: Sequence[Worker]) -> Iterator[str]:
-    states = [
-        (worker._source.queue.translate(LABEL_ESCAPES), _core.read_schedule_state(worker._state))
-        for worker in workers
-        if worker._source.schedule
-    ]
-    for index, (name, meaning) in enumerate(SCHEDULE_METRICS.items() if states else ()):
-        totals: collections.Counter[str] = collections.Counter()  # two workers can be replicas
-        for schedule, state in states:
-            totals[schedule] += state[index]
-        yield _describe_metric(name, meaning)
-        for schedule, total in totals.items():
-            yield f'celadon_worker_{name}{{schedule="{schedule}"}} {total}\n'
+def _read_failed_tasks(service: Service) -> Samples:
+    for queue, count in task_metrics.failed_tasks.copy().items():
+        yield _label(queue=queue), count
 
 
-def _format_durations(workers: Sequence[Worker]) -> Iterator[str]:
-    rows: dict[str, list[float]] = {}  # by labels
-    for worker in workers:
-        queue = worker._source.queue.translate(LABEL_ESCAPES)
-        own_rows = worker._durations.rows.copy() if worker._durations else {}
-        for (task, outcome), row in own_rows.items():
-            labels = f'queue="{queue}",task="{task.translate(LABEL_ESCAPES)}",outcome="{outcome}"'
-            rows[labels] = [a + b for a, b in zip(row, rows.get(labels, [0] * len(row)))]
-    if rows:
-        yield _describe_metric('task_seconds', "The attempts of Django's tasks.", 'histogram')
-    for labels, (*counts, total) in rows.items():
+def _read_stats(member: str, worker: Worker) -> Samples:
+    yield _label(queue=worker.job.source.queue), getattr(worker.stats(), member)
+
+
+def _read_oldest_attempt(worker: Worker) -> Samples:
+    ages_s = (attempt.measure_s() for attempt in worker.activity.running.copy())
+    yield _label(queue=worker.job.source.queue), max([0, *ages_s])
+
+
+def _read_lost_children(worker: Worker) -> Samples:
+    for cause, count in worker.hooks.pool.losses.items() if worker.hooks.pool else ():
+        yield _label(queue=worker.job.source.queue, cause=cause), count
+
+
+def _read_schedule(index: int, worker: Worker) -> Samples:
+    if worker.job.source.schedule:
+        state = _core.read_schedule_state(worker.activity.library_state)
+        yield _label(schedule=worker.job.source.queue), state[index]
+
+
+def _read_durations(worker: Worker) -> Samples:
+    rows = worker.activity.durations.rows.copy() if worker.activity.durations else {}
+    for (task, outcome), (*counts, total_s) in rows.items():
+        labels = {'queue': worker.job.source.queue, 'task': task, 'outcome': outcome}
         for bound, count in zip([*task_metrics.BOUNDS_S, '+Inf'], counts):
-            yield f'celadon_worker_task_seconds_bucket{{{labels},le="{bound}"}} {count}\n'
-        yield f'celadon_worker_task_seconds_sum{{{labels}}} {total}\n'
-        yield f'celadon_worker_task_seconds_count{{{labels}}} {counts[-1]}\n'
+            yield '_bucket' + _label(**labels, le=str(bound)), count
+        yield '_sum' + _label(**labels), total_s
+        yield '_count' + _label(**labels), counts[-1]
 
 
-def _format_outbox() -> Iterator[str]:
-    if oldest_rows := task_metrics.oldest_rows.copy():
-        yield _describe_metric('outbox_oldest_seconds', "The age of the outbox's oldest row, or 0.")
-    for alias, enqueued_at in oldest_rows.items():
-        label, age_s = alias.translate(LABEL_ESCAPES), max(time.time() - enqueued_at, 0)
-        yield f'celadon_worker_outbox_oldest_seconds{{database="{label}"}} {age_s:.3f}\n'
-    if failed_tasks := task_metrics.failed_tasks.copy():
-        yield _describe_metric('failed_tasks', 'The failed tasks that wait for an operator.')
-    for queue, count in failed_tasks.items():
-        yield f'celadon_worker_failed_tasks{{queue="{queue.translate(LABEL_ESCAPES)}"}} {count}\n'
+# fmt: off
+SERVICE_METRICS = (
+    Metric('ready', 'gauge', '1 while /readyz returns 200.', _read_ready),
+    Metric('outbox_oldest_seconds', 'gauge', "The age of the outbox's oldest row, or 0.",
+           _read_outboxes, format='.3f'),
+    Metric('failed_tasks', 'gauge', 'The failed tasks that wait for an operator.',
+           _read_failed_tasks),
+)
+WORKER_METRICS = (
+    Metric('stalled', 'gauge', '1 while the worker is stalled.', partial(_read_stats, 'stalled')),
+    Metric('handled_total', 'counter', 'Successful attempts.', partial(_read_stats, 'handled')),
+    Metric('retried_total', 'counter', 'Failed attempts whose event is retried.',
+           partial(_read_stats, 'retried')),
+    Metric('dead_lettered_total', 'counter',
+           'Events moved to NAME.dead, and tasks that have become FAILED records.',
+           partial(_read_stats, 'dead_lettered')),
+    Metric('oldest_attempt_seconds', 'gauge', 'The age of the oldest running attempt, or 0.',
+           _read_oldest_attempt, merge=max, format='.3f'),
+    Metric('processes_lost_total', 'counter', 'Child processes that have failed.',
+           _read_lost_children),
+    Metric('schedule_active', 'gauge', '1 while this process publishes the slots.',
+           partial(_read_schedule, 0)),
+    Metric('schedule_overdue_seconds', 'gauge', 'The age of the oldest unpublished slot, or 0.',
+           partial(_read_schedule, 1)),
+    Metric('schedule_skipped_slots_total', 'counter', 'Overdue slots without their own run.',
+           partial(_read_schedule, 2)),
+    Metric('task_seconds', 'histogram', "The attempts of Django's tasks.", _read_durations),
+)
+# fmt: on
+
+
+def _format_metrics(metrics: Sequence[Metric], sources: Sequence[object]) -> Iterator[str]:
+    for metric in metrics:
+        name = f'celadon_worker_{metric.name}'
+        by_series: dict[str, list[float]] = {}
+        for source in sources:
+            for series, value in metric.read(source):
+                by_series.setdefault(series, []).append(value)
+        if by_series:
+            yield f'# HELP {name} {metric.meaning}\n# TYPE {name} {metric.kind}\n'
+        for series, values in by_series.items():
+            yield f'{name}{series} {metric.merge(values):{metric.format}}\n'
 
 
 class _Request(http.server.BaseHTTPRequestHandler):
@@ -177,5 +180,6 @@ class Server(socketserver.ThreadingTCPServer):
         if path in probes:
             return 200 if probes[path] else 503, f'{health.reason or "ready"}\n'
         if path == '/metrics':
-            return 200, ''.join(_format_metrics(self._service, self._workers))
+            text = ''.join(_format_metrics(SERVICE_METRICS, [self._service]))
+            return 200, text + ''.join(_format_metrics(WORKER_METRICS, self._workers))
         return 404, 'the paths are /readyz, /livez and /metrics\n'
