@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from admin_project import admin  # noqa: F401, a fixture
 from django_project import make_environment, postgres, setup, site  # noqa: F401, fixtures
 from installing import Shell
 from parts import RabbitMQ, process
