@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The tests compile without a warning under Debian 13's gcc, because `make test` uses -Werror there too.
 
-The compiler runs in a chroot that has nothing else, with this machine's headers and the flags of the build."""
+The compiler runs in a chroot that has only ccache besides, with this machine's headers and the flags of the build."""
 import json
 import os
 import re
@@ -15,19 +15,23 @@ from parts import program, releases
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(program()).parent
+# The cache stays in the chroot. In the depend mode, a miss costs no further run of the preprocessor.
+CCACHE = 'CCACHE_DIR=/var/cache/ccache', 'CCACHE_MAXSIZE=100M', 'CCACHE_DEPEND=1', 'CCACHE_NOHASHDIR=1', '/usr/bin/ccache'
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(os.geteuid() != 0 or releases.HERE != 'bookworm', reason='it needs root on Debian 12')]
 
 
 @pytest.fixture(scope='module')
-def compile_with_newer_gcc():
-    root = subprocess.check_output([ROOT / 'tools/debian-root', 'trixie-gcc', 'trixie', '600', 'gcc'], text=True).strip()
+def compile_with_newer_gcc(tmp_path_factory):
+    root = subprocess.check_output([ROOT / 'tools/debian-root', 'trixie-ccache', 'trixie', '600', 'gcc,ccache'], text=True).strip()
+    output = f'/mnt{tmp_path_factory.mktemp("gcc")}/output'
 
     def run(flags, file):
         """Returns the compiler's complaints. The chroot sees this machine's files under /mnt."""
         arguments = [re.sub('^(-I|-isystem)?/', r'\1/mnt/', word) for word in [*flags, str(file)]]
         done = subprocess.run(['unshare', '--mount', 'sh', '-c', 'mount --rbind / "$0/mnt" && exec chroot "$0" "$@"', root, 'env', f'--chdir=/mnt{BUILD}',
-                               '/usr/bin/gcc', '--sysroot=/mnt', *arguments, '-Werror', '-g0', '-S', '-o', '-'], capture_output=True, text=True, check=False)
+                               *CCACHE, '/usr/bin/gcc', '--sysroot=/mnt', *arguments, '-Werror', '-g0', '-S', '-o', f'{output}.s',
+                               '-MD', '-MT', 'output', '-MF', f'{output}.d'], capture_output=True, text=True, check=False)
         return f'{file}: {done.stderr}' if done.returncode else ''
 
     return run
