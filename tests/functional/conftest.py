@@ -13,6 +13,7 @@ SEED = int(os.environ.setdefault('CELADON_SEED', str(random.SystemRandom().randr
 
 if sys.version_info < (3, 12):  # or else eventlet imports all of setuptools, which is a fifth of the start of a service
     os.environ['SETUPTOOLS_USE_DISTUTILS'] = 'stdlib'
+os.environ['EVENTLET_NO_GREENDNS'] = 'yes'  # or else each service imports dnspython, although it resolves no name but localhost
 
 
 def pytest_report_header(config):
