@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+SEARCHED = ('', 'include', 'lib', 'tests/support')  # by an #include, beside the including file's own folder
 
 
 def files():
@@ -20,6 +21,14 @@ def files():
 def c_files():
     """Those of C, headers included."""
     return [path for path in files() if path.suffix in ('.c', '.h')]
+
+
+def resolve_include(name, path):
+    """The project's own file that `name` means in the file `path`, or None."""
+    for folder in (path.parent, *map(Path, SEARCHED)):
+        if (ROOT / folder / name).is_file():
+            return Path(folder, name)
+    return None
 
 
 if __name__ == '__main__':

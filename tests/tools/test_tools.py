@@ -142,7 +142,8 @@ def test_format_names_the_files_that_are_laid_out_otherwise(tree):
     assert 'clang-format' in tree.complaint('check-format')
 
 
-def test_lint_reads_new_files_again_when_they_change(tree):
+def test_lint_reads_new_files_again_when_they_change(tree, monkeypatch):
+    monkeypatch.setenv('XDG_CACHE_HOME', str(tree.root / '.cache'))
     wrong = {'lib/low/new.c': 'int f(int a);\nint f(int a)\n{\n        if (a);\n        return a;\n}\n', 'tools/new': '#!/bin/sh\nrm $1\n', 'tools/new.py': 'import os\n',
              'tools/folder/moved.py': 'import os\n'}
     for path in ('.clang-tidy', '.flake8'):
@@ -162,6 +163,24 @@ def test_lint_reads_new_files_again_when_they_change(tree):
     assert tree.run('check-lint').returncode == 0
     tree.write('tools/new.py', 'import os\n')
     assert 'tools/new.py:1' in tree.complaint('check-lint')
+
+
+def test_lint_shares_passed_c_files_with_another_checkout_until_a_header_changes(tree, monkeypatch):
+    monkeypatch.setenv('XDG_CACHE_HOME', str(tree.root / '.cache'))
+    for path in ('.clang-tidy', '.flake8'):
+        shutil.copy(ROOT / path, tree.root)
+    tree.write('tools/lint-exempt', '\n'.join([*FILES, 'tools/']))
+    tree.write('.spy/clang-tidy', f'#!/bin/sh\necho "$@" >>{tree.root}/.calls\nexec {shutil.which("clang-tidy")} "$@"\n')
+    (tree.root / '.spy/clang-tidy').chmod(0o755)
+    monkeypatch.setenv('PATH', f'{tree.root}/.spy', prepend=':')
+    tree.write('lib/low/new.c', '#include "outer.h"\nint main(void)\n{\n        return RESULT;\n}\n')
+    tree.write('lib/low/outer.h', '#include "inner.h"\n')
+    tree.write('lib/low/inner.h', '#define RESULT 0\n')
+    for _ in range(2):  # without build/, as in a new clone
+        assert tree.run('check-lint').returncode == 0
+    assert (tree.root / '.calls').read_text().count('new.c') == 1
+    tree.write('lib/low/inner.h', '')
+    assert 'lib/low/new.c:4' in tree.complaint('check-lint')
 
 
 TOY_RELEASES = '''
