@@ -25,7 +25,7 @@ def mypy(installers, newest_python, tmp_path_factory):
 
 
 def test_the_code_agrees_with_the_types_of_django(mypy):
-    assert 'no issues' in mypy(f'--exclude /records/ {USES_DJANGO}', status=0)
+    assert 'no issues' in mypy(USES_DJANGO, status=0)
 
 
 def test_a_misspelled_member_of_a_task_or_a_connection_is_found(mypy, tmp_path):

@@ -134,8 +134,8 @@ class _Run:
                 time.sleep(SQLITE_PAUSE_S)
             with transaction.atomic(self._alias):
                 if done := self._change(self._choose(ids[start : start + self._action.batch_max])):
-                    text = str(self._action.log_text)
-                    LogEntry.objects.log_actions(self._request.user.pk, done, CHANGE, text)
+                    user_id: Any = self._request.user.pk
+                    LogEntry.objects.log_actions(user_id, done, CHANGE, str(self._action.log_text))
             self._done += len(done)
 
     def _describe_skipped(self) -> Iterator[str]:

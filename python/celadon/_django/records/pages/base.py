@@ -21,7 +21,8 @@ def _is_tenant() -> bool:
 
 def permits(request: HttpRequest, permission: str) -> bool:
     """`permission` is 'view', 'cancel' or 'run'."""
-    return not _is_tenant() and request.user.has_perm(f'{table.LABEL}.{permission}_record')
+    name = f'{table.LABEL}.{permission}_record'
+    return not _is_tenant() and request.user.has_perm(name)  # type: ignore[union-attr]
 
 
 def require(request: HttpRequest, permission: str) -> None:

@@ -38,12 +38,14 @@ class Activity:
 
     @property
     def last_run(self) -> Optional[Record]:
-        return max(self.started, key=lambda record: record.attempted_at, default=None)
+        if not self.started:
+            return None
+        return max(self.started, key=lambda record: record.attempted_at or 0)
 
     @property
     def is_active(self) -> bool:
-        last = self.last_run
-        return bool(self.counts.running or last and last.attempted_at > self.now - OVERDUE_S)
+        began = self.last_run and self.last_run.attempted_at
+        return bool(self.counts.running or began and began > self.now - OVERDUE_S)
 
     @property
     def has_overdue_task(self) -> bool:
