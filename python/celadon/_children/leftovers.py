@@ -25,8 +25,8 @@ EXIT_WAIT_S = 2  # for a thread that ends only at Python's exit
 
 
 def _is_idle_executor(thread: threading.Thread, frame: Optional[FrameType]) -> bool:
-    """An executor's threads live until Python's exit. That exit also finishes the work of a thread
-    that this function mistakes for idle, as it does each greenlet of an executor."""
+    """An executor's idle threads end only at Python's exit, so nothing waits for them. A wrong
+    True, as for each greenlet, loses no work, because that exit waits for the executor."""
     if hasattr(thread, 'pending_work_items'):  # the manager of a process pool
         return not thread.pending_work_items
     if not frame:
@@ -46,7 +46,7 @@ def _list_working_threads() -> list[str]:
 
 
 def _has_subprocess() -> bool:
-    """Without WEXITED, Linux ignores the subprocesses that have ended."""
+    """Only a subprocess that has not ended counts, because the call lacks WEXITED."""
     try:
         os.waitid(os.P_ALL, 0, os.WSTOPPED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:
@@ -64,7 +64,7 @@ def exist() -> bool:
 
 def await_threads(is_late: Callable[[], bool]) -> None:
     """If threads remain, an alarm ends Python's own wait for them, so that the exit hooks run."""
-    time.sleep(CHECK_S)  # an executor's thread takes its new work
+    time.sleep(CHECK_S)  # so that an executor's thread with new work no longer looks idle
     while (names := _list_working_threads()) and not is_late():
         time.sleep(CHECK_S)
     if names:

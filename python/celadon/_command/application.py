@@ -60,7 +60,7 @@ def _import_object(path: str) -> Any:
 
 
 def _takes_bus(handler: Any) -> bool:
-    """A parameter with another default than None has its value already, as from partial()."""
+    """A parameter `bus` gets the bus unless its default is a value, as after partial()."""
     try:
         parameter = inspect.signature(handler).parameters.get('bus')
     except (TypeError, ValueError):

@@ -31,7 +31,7 @@ def _read(path: pathlib.Path) -> str:
 
 
 def _has_unloaded_file(folder: pathlib.Path) -> bool:
-    """python-dotenv also searches the parent folders."""
+    """Does manage.py load variables that are not set? Like python-dotenv, this searches upward."""
     script = _read(folder / 'manage.py')
     if not LOADS_FILE.search(script):
         return False
@@ -41,7 +41,7 @@ def _has_unloaded_file(folder: pathlib.Path) -> bool:
 
 
 def _read_settings(output: str) -> set[tuple[str, ...]]:
-    """Addresses and the order of a set differ between processes."""
+    """Omits addresses and the order of words, because both can differ between processes."""
     lines = SETTING.findall(ADDRESS.sub('', output))
     return {(name, *sorted(re.findall(r'\w+', value))) for name, value in lines}
 

@@ -27,7 +27,7 @@ REUSE_S = 3
 
 
 def _is_redis(options: Any) -> bool:
-    """An invalid backend raises its error in the handlers that use that cache."""
+    """False for an invalid backend, so that only the handlers that use that cache fail."""
     try:
         backend = importlib.import_module('django.utils.module_loading').import_string(
             options['BACKEND']

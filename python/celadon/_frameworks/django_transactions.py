@@ -23,7 +23,7 @@ ASYNC_CODE = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 def list_used_connections() -> list[BaseDatabaseWrapper]:
-    """An unused database may lack its driver. Django before 4.1 cannot omit such a database."""
+    """From Django 4.1 on, this omits the unused databases, which may lack their drivers."""
     options = {'initialized_only': True} if sys.modules['django'].VERSION >= (4, 1) else {}
     connections: ConnectionHandler = sys.modules['django.db'].connections
     return list(connections.all(**options))
@@ -43,8 +43,8 @@ def list_causes(error: Optional[BaseException]) -> list[BaseException]:
 
 
 def end_abandoned_generators(error: Optional[BaseException]) -> None:
-    """A report of the error then lacks the local variables, so this needs an open block. Before
-    Python 3.13, clear() would also end a suspended coroutine."""
+    """Clear the error's frames only if a block is open, because error reports then lack the local
+    variables. Coroutines are left out, because clear() would end them before Python 3.13."""
     if not _list_open():
         return
     for cause in list_causes(error):

@@ -164,7 +164,7 @@ class FlaskRequest:
 
 
 def _warn_if_sentry_is_silent(sentry: Any) -> None:
-    """SDK 3 has no event level by default. In an older SDK, silence is the application's choice."""
+    """Only SDK 3 gets the warning, because only that SDK reports no logged error by default."""
     if int(sentry.VERSION.partition('.')[0]) < 3 or not sentry.get_client().dsn:
         return
     integration = sentry.get_client().get_integration('logging')
@@ -177,7 +177,7 @@ def _warn_if_sentry_is_silent(sentry: Any) -> None:
 
 
 def _begin_trace(scope: Any) -> Any:
-    """A copy of a scope has the original's trace, and so its sampling decision."""
+    """Each attempt gets its own trace, or else all would share one sampling decision."""
     if hasattr(scope, 'set_new_propagation_context'):  # an older SDK 1 has no trace in a scope
         scope.set_new_propagation_context()
     return scope
@@ -262,5 +262,5 @@ def context_without_caches() -> contextvars.Context:
 
 
 def empty_context() -> contextvars.Context:
-    """Has no session or socket that the start has opened. Only the rounding of money is kept."""
+    """A context without the start's sessions and sockets. Only the context of decimal is kept."""
     return _copy_variables(lambda variable, value: type(value) is decimal.Context)
