@@ -2,18 +2,29 @@
 #include "bridge/request/response_excerpt.h"
 #include "test.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define URL "https://h.example/services/T024/xoxb9f31?key=sesame"
 
-static void check_text(const char *body, const char *text)
+static void check_typed(const char *type, const char *body, const char *text)
 {
         cel_http_header headers[] = {{"X-Tenant", "shop"}, {"Subscription-Key", "k3y-of-ours"}};
         const bridge_target_config to = {.url = URL, .headers = headers, .headers_n = 2};
         char told[BRIDGE_ANSWER_TEXT_BYTES];
 
-        bridge_answer_text(&to, "Bearer t0ken", body, strlen(body), told);
+        bridge_answer_text(&to, "Bearer t0ken", type, body, strlen(body), told);
         CHECK_STR(told, text);
+}
+
+static void check_text(const char *body, const char *text)
+{
+        check_typed(NULL, body, text);
+}
+
+static void check_html(const char *body, const char *text)
+{
+        check_typed("Text/HTML; charset=utf-8", body, text);
 }
 
 TEST(an_answer_is_told_on_one_line)
@@ -28,13 +39,42 @@ TEST(an_answer_is_told_on_one_line)
 
 TEST(style_sheets_and_scripts_are_left_out)
 {
-        check_text(
+        check_html(
                 "<title>HTTP Status 400</title><style type=\"text/css\">h1 {color:white;}</style><p>no sku</p>",
                 "HTTP Status 400 no sku");
-        check_text("<STYLE>a > b {}</STYLE ><script>if (a < b) go()</script>no sku", "no sku");
-        check_text("<title>400</title><style>truncated {</sty", "400");
-        check_text("<styles>bold</styles>", "bold");
+        check_html("<STYLE>a > b {}</STYLE ><script>if (a < b) go()</script>no sku", "no sku");
+        check_html("<title>400</title><style>truncated {</sty", "400");
+        check_html("<styles>bold</styles>", "bold");
         check_text("unknown tag <style> in line 1", "unknown tag <style> in line 1");
+}
+
+TEST(only_html_loses_its_tags)
+{
+        check_typed("text/plain", "<name> &amp; <b>", "<name> &amp; <b>");
+        check_typed("text/plain; note=xml", "<html> is required", "<html> is required");
+        check_text("<name> is required", "<name> is required");
+        check_text(" <!DOCTYPE html><p>no sku", "no sku");
+        check_html("Error: <b>no sku</b>, and 1 < 2 <", "Error: no sku , and 1 < 2");
+        check_html("<customer_id> is required", "<customer_id> is required");
+}
+
+TEST(the_character_references_of_html_are_decoded_once)
+{
+        check_html("<p>&lt;name&gt; &amp;lt; &quot;&#39;&#x1F600;", "<name> &lt; \"'\xf0\x9f\x98\x80");
+        check_html("gr&ouml;&szlig;er&nbsp;&yuml;&euro;", "größer ÿ€");
+        check_html("a&b &; &unknown; &#0; &#xd800; &#x110000; &#1x; &lt",
+                   "a&b &; &unknown; &#0; &#xd800; &#x110000; &#1x; &lt");
+        check_html("a&#27;[2J&#10;b", "a [2J b");
+        check_html("t&#48;ken {&quot;password&quot;: &quot;x1&quot;}", "*** {\"password\": ***}");
+}
+
+TEST(xml_keeps_its_tags_if_it_fits)
+{
+        char fault[400];
+
+        check_typed("application/xml", "<missing field=\"vat\"/>", "<missing field=\"vat\"/>");
+        snprintf(fault, sizeof(fault), "<s:Envelope xmlns:s=\"%0200d\"><fault_text>no sku</fault_text>", 0);
+        check_typed("application/soap+xml;charset=utf-8", fault, "no sku");
 }
 
 TEST(bytes_that_are_no_text_are_not_told)
@@ -42,7 +82,7 @@ TEST(bytes_that_are_no_text_are_not_told)
         char told[BRIDGE_ANSWER_TEXT_BYTES];
 
         check_text("\x1f\x8b\x08 gzip", "");
-        bridge_answer_text(&(bridge_target_config){.url = URL}, NULL, "a\0b", 3, told);
+        bridge_answer_text(&(bridge_target_config){.url = URL}, NULL, NULL, "a\0b", 3, told);
         CHECK_STR(told, "");
 }
 
