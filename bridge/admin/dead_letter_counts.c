@@ -72,7 +72,7 @@ static void add_strict_notes(const queue_group *group, const bridge_names *route
                                                    group->queues_n - named_n));
 }
 
-/* `--route` would hide the other routes of a shared dead-letter queue. Without `--route`, the command reads the queues of strict routes too. */
+/* `--route` would hide the other routes of a shared dead-letter queue. Without a flag, the command reads the queues of strict routes too. */
 static json_t *summary_command(const bridge_fleet *fleet, const char *queue)
 {
         bridge_text text = {.bytes_max = SIZE_MAX / 2};
@@ -91,8 +91,8 @@ static json_t *summary_command(const bridge_fleet *fleet, const char *queue)
                 return NULL;
         bridge_text_puts(&text, "celadon bridge dead-letters summary CONFIG");
         if (routes_n == 1 || has_strict) {
-                bridge_text_puts(&text, " --route ");
-                bridge_text_put_shell(&text, route);
+                bridge_text_puts(&text, routes_n == 1 ? " --route " : " --queue ");
+                bridge_text_put_shell(&text, routes_n == 1 ? route : queue);
         }
         json_t *command = text.error == 0 ? bridge_json_text(text.bytes) : NULL;
         bridge_text_fini(&text);

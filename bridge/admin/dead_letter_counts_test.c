@@ -135,7 +135,7 @@ TEST(the_fourth_note_on_strict_routes_counts_the_rest)
         site_fini(&s);
 }
 
-TEST(the_command_for_a_shared_queue_covers_all_routes_unless_a_route_is_strict)
+TEST(the_command_for_a_shared_queue_covers_its_routes_but_no_strict_route)
 {
         site s;
 
@@ -147,6 +147,6 @@ TEST(the_command_for_a_shared_queue_covers_all_routes_unless_a_route_is_strict)
         CHECK_STR(queue_member(&s, 1, "command"), "");
         s.configs[2].flow.strict = true;
         find(&s);
-        CHECK_STR(queue_member(&s, 0, "command"), "celadon bridge dead-letters summary CONFIG --route r0");
+        CHECK_STR(queue_member(&s, 0, "command"), "celadon bridge dead-letters summary CONFIG --queue d0");
         site_fini(&s);
 }
