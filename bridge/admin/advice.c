@@ -30,6 +30,11 @@ static bool can_divert(const bridge_delivery *event)
         return event->route->config->flow.order == BRIDGE_ORDER_KEY && !event->block.divert_queue;
 }
 
+static bool is_slot(const bridge_delivery *event)
+{
+        return event->route->config->from.schedule != NULL;
+}
+
 static void put_blocked_route(bridge_text *text, const bridge_route *route)
 {
         bridge_text_printf(text, "route %s is blocked%s", route->config->name,
@@ -42,12 +47,18 @@ static void put_blocking_event(bridge_text *text, bridge_blocked_key key, cel_ti
         const bridge_history *history = &event->attempts.history;
         int64_t seconds = bridge_ms_between(event->block.history.since, now) / 1000;
 
-        bridge_text_printf(text, "an event has held up its key for %s", bridge_duration(seconds * 1000).text);
-        if (with_details)
-                bridge_text_printf(text, " (id=%s order_key=%s waiting=%u attempts=%u; last response: %s)",
-                                   bridge_log_text(bridge_shown_key(event)).text,
-                                   bridge_log_text(event->block.order_key).text, key.waiting, history->n,
-                                   *history->error ? history->error : "none");
+        bridge_text_printf(text, "%s for %s",
+                           is_slot(event) ? "a slot has held up the schedule"
+                                          : "an event has held up its key",
+                           bridge_duration(seconds * 1000).text);
+        if (!with_details)
+                return;
+        bridge_text_printf(text, " (id=%s", bridge_log_text(bridge_shown_key(event)).text);
+        if (!is_slot(event))
+                bridge_text_printf(text, " order_key=%s waiting=%u",
+                                   bridge_log_text(event->block.order_key).text, key.waiting);
+        bridge_text_printf(text, " attempts=%u; last response: %s)", history->n,
+                           *history->error ? history->error : "none");
 }
 
 static void put_skip_command(bridge_text *text, const bridge_delivery *event)
@@ -63,7 +74,8 @@ static void put_skip_command(bridge_text *text, const bridge_delivery *event)
 /* The command ends the note, so that an operator can copy the command. */
 static void put_skip_advice(bridge_text *text, const bridge_delivery *event)
 {
-        bridge_text_puts(text, "dead-letter the event, leaving a gap in its key: ");
+        bridge_text_puts(text, is_slot(event) ? "dead-letter the slot, so that later slots run: "
+                                              : "dead-letter the event, leaving a gap in its key: ");
         put_skip_command(text, event);
 }
 
@@ -106,7 +118,8 @@ static bool put_api_advice(bridge_text *text, const bridge_route *route, const b
                         text,
                         "the latest requests did not reach the API; restore the API, or stop this bridge if another bridge can reach the API");
         } else if (own_ms > 0) {
-                bridge_text_printf(text, "the API's Retry-After holds up a key for another %s",
+                bridge_text_printf(text, "the API's Retry-After holds up %s for another %s",
+                                   is_slot(key->first) ? "the schedule" : "a key",
                                    bridge_duration((own_ms + 999) / 1000 * 1000).text);
         } else {
                 bridge_text_puts(text, "first check whether the API is down");
@@ -187,7 +200,8 @@ json_t *bridge_api_note(const bridge_route *route, const bridge_stall *stall, ce
         bridge_text_puts(&text, "; ");
         put_blocking_event(&text, *key, now, with_details);
         if (with_details) {
-                bridge_text_puts(&text, "; only if a healthy API keeps refusing the event, ");
+                bridge_text_printf(&text, "; only if a healthy API keeps refusing the %s, ",
+                                   is_slot(key->first) ? "slot" : "event");
                 if (can_divert(key->first))
                         bridge_text_puts(&text, "\"divert\" the key, or ");
                 put_skip_advice(&text, key->first);

@@ -32,6 +32,7 @@ typedef struct bridge_tally {
         unsigned inflight;     /* requests without a response yet */
         uint64_t unmatched;    /* requests and elements that `on_unmatched: ack` has dropped */
         uint64_t dropped;      /* requests with a 2xx response whose messages were all dropped */
+        uint32_t delay_steps;  /* a bit for each of cel__delay_steps that a published message has needed */
         char refusal[256];     /* the status and reason of the latest refused request, or "" */
         int64_t refused_at_ms; /* since 1970 */
 

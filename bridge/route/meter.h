@@ -46,7 +46,7 @@ typedef struct bridge_code_count {
 
 typedef struct bridge_meter {
         uint64_t received, released;
-        cel_time last_received;
+        cel_time last_received, last_settled;
         uint64_t ambiguous;              /* attempts after which the API may or may not have the event */
         uint64_t dead[BRIDGE_REASONS_N]; /* by bridge_reason */
         uint64_t parked[BRIDGE_PARK_RUNGS_MAX]; /* by rung */

@@ -2,6 +2,7 @@
 #include "bridge/route/self_limits.h"
 
 #include "bridge/route/journal.h"
+#include "bridge/route/source.h"
 #include "bridge/yaml/schema.h"
 
 #include <stdio.h>
@@ -62,6 +63,17 @@ static bridge_self_limit describe_probes(const bridge_breaker *breaker, cel_time
                                    is_backoff ? "backoff" : "breaker.open"};
 }
 
+/* A probe is an event's request. An ordered route parks no event, so it sends no probe while it holds no event. */
+static bool sends_probes(const bridge_route *route)
+{
+        const bridge_breaker *breaker = &route->breaker;
+
+        if (route->lanes && route->meter.inflight + bridge_route_held(route) == 0)
+                return false;
+        return bridge_breaker_is_tripped(breaker) ||
+               (breaker->failing_since.ns > 0 && breaker->last_probe.ns > breaker->failing_since.ns);
+}
+
 size_t bridge_route_limits(const bridge_route *route, cel_time now,
                            bridge_self_limit ret[BRIDGE_SELF_LIMITS_MAX])
 {
@@ -77,8 +89,7 @@ size_t bridge_route_limits(const bridge_route *route, cel_time now,
         if (pace_ms > 0)
                 ret[n++] = (bridge_self_limit){"pace", 1000.0 / (double)pace_ms, "requests per second",
                                                explain_pace(route), "breaker"};
-        if (bridge_breaker_is_tripped(breaker) ||
-            (breaker->failing_since.ns > 0 && breaker->last_probe.ns > breaker->failing_since.ns))
+        if (sends_probes(route))
                 ret[n++] = describe_probes(breaker, now);
         return n + find_window_limit(route, &ret[n]);
 }

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The bridge's page, in a real browser."""
 
+import datetime
+import itertools
 import json
 import os
 import pathlib
@@ -15,13 +17,16 @@ import urllib.request
 import pytest
 
 from oracle import notification
-from parts import Admin, Feed, FileBus, bridge_config, poll, process, program, route, run_program
+from parts import Admin, Feed, FileBus, WallClock, bridge_config, poll, process, program, route, run_program
 from parts.admin import value
 from parts.browser import Browser
+from parts.proxy import AmqpProxy
+from parts.schedule_state import rewind_schedule
 from parts.terminal import Terminal
 from parts.waiting import PATIENCE_S
 
 TITLE = f'Celadon bridge on {socket.gethostname()}'
+ADMIN = {'listen': '127.0.0.1:0'}
 ROOT = pathlib.Path(__file__).parents[2]
 HOSTILE = '<img src=x onerror="document.title=1">'
 SPLIT_WORDS = """const split = [], texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = document.createRange()
@@ -122,19 +127,21 @@ def test_the_page_names_the_cause_of_an_outage(tmp_path, start_bridge, browser):
 
 
 @pytest.mark.long
-def test_the_page_shows_an_unknown_or_old_count_and_names_a_route_with_delayed_messages(tmp_path, api, ask, browser):
+def test_the_page_shows_an_unknown_or_old_count_and_names_the_route_for_which_delayed_messages_wait(tmp_path, api, ask, browser):
     now = {'name': 'now', 'from': {'http': '/now'}, 'to': {'queue': 'jobs'}}
     later = {'name': 'later', 'from': {'http': '/later'}, 'to': {'queue': 'jobs', 'delay': '1h'}}
     routes = [{'name': queue, 'from': {'queue': queue}, 'to': {'url': api.url}} for queue in ('jobs', 'missing')]
-    bridge, _ = ask(FileBus(tmp_path / 'bus.db').url(), now, later, *routes, admin={'listen': '127.0.0.1:0'})
-    browser.open(f'{Admin(bridge).address}/')
-    shown = browser.wait_for('from jobs')
-    assert shown.count('Delayed messages wait in the broker') == 1 and shown.index('/later') < shown.index('Delayed messages')
+    bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), now, later, *routes, admin={'listen': '127.0.0.1:0'})
+    open_page(browser, bridge, 'from jobs')
     poll(lambda: [read_row(browser, name)['Waiting'] for name in ('jobs', 'missing', 'now')] == ['0', '?', ''], 'the counts')
+    assert 'Delayed messages' not in browser.text() and client.send('/later', '{}')[0] == 202
+    shown = browser.wait_for('Delayed messages may be waiting')
+    assert shown.count('Delayed messages') == 1 and re.search(r'from jobs\n(?:(?!from |/later|/now).)*Delayed messages', shown, re.DOTALL)
+    assert_fits(browser, tmp_path / 'delayed')
     browser.run('''const parse = Response.prototype.json
                    Response.prototype.json = async function () { return Object.assign(await parse.call(this), { queues_age_seconds: 24 }) }''')
     browser.wait_for('The counts of queues are 24.0 s old')
-    assert read_row(browser, 'jobs')['Waiting'].split() == ['0', '24.0', 's', 'old']
+    assert read_row(browser, 'jobs')['Waiting'].split() == ['0+', '24.0', 's', 'old']
 
 
 def queue_routes(bus, url, *names, **settings):
@@ -476,9 +483,202 @@ def test_those_who_need_attention_come_first_among_many(tmp_path, start_bridge, 
     assert bridge.drain() == 0
 
 
-def test_a_schedule_shows_its_next_slot_and_whether_it_is_active_here(api, start_bridge, browser, tmp_path):
-    leap_day = {'name': 'leap', 'from': {'schedule': '0 0 29 2 *'}, 'to': {'url': api.url}}
-    config = bridge_config(FileBus(tmp_path / 'bus.db').url(), leap_day, admin={'listen': '127.0.0.1:0'})
-    start_bridge(config).wait_log('SCHEDULE-ACTIVE')
-    browser.open(f'{Admin(start_bridge(config).ready()).address}/')
-    browser.wait_for('0 0 29 2 * (not active here)', '-02-29T00:00:00Z')
+def top_of(bridge, *flags):
+    return run_program('top', '--admin', Admin(bridge).address.removeprefix('http://'), *flags).stdout
+
+
+def open_page(browser, bridge, *texts):
+    browser.resize(1280)
+    browser.open(f'{Admin(bridge).address}/')
+    return browser.wait_for(*texts)
+
+
+def read_states(browser, *names):
+    return [read_row(browser, name)['State'] for name in names]
+
+
+def assert_fits(browser, picture):
+    """On a desktop and on a phone. Leaves a screenshot of each."""
+    count_cut_off = "return [...document.querySelectorAll('html, section')].filter(node => node.scrollWidth > node.clientWidth).length"
+    browser.screenshot(picture.with_suffix('.1280.png'))
+    assert browser.run(count_cut_off) == 0
+    with browser.as_phone():
+        browser.screenshot(picture.with_suffix('.390.png'))
+        assert browser.run(count_cut_off) == 0
+
+
+def yearly(name, url, **settings):
+    return {'name': name, 'from': {'schedule': '0 0 1 1 *', 'timezone': 'Asia/Tokyo'}, 'to': {'url': f'{url}/{name}'}, **settings}
+
+
+def make_due(bus, name, years=1):
+    tokyo = datetime.timezone(datetime.timedelta(hours=9))
+    rewind_schedule(bus, f'celadon.schedule.{name}', datetime.datetime(datetime.datetime.now(tokyo).year - years, 7, 1).timestamp())
+
+
+def test_each_schedule_shows_its_last_slot_after_a_restart_and_after_a_takeover(tmp_path, bus, api, start_bridge, browser):
+    api.respond = lambda request: (422, {'body': HOSTILE}) if request.path == '/fails' else 200
+    names = 'succeeds', 'fails', 'new'
+    config = bridge_config(bus.url(), *(yearly(name, api.url) for name in names), admin=ADMIN)
+    first = start_bridge(config).ready()
+    make_due(bus, 'succeeds', years=3)
+    make_due(bus, 'fails')
+    api.answered.wait_for(2)
+    assert first.drain() == 0
+
+    def assert_last_slots(bridge):
+        shown = open_page(browser, bridge, '-01-01 00:00:00 +09:00, which also stood for 2 skipped slots: delivered',
+                          f'-01-01 00:00:00 +09:00: dead-lettered (HTTP 422: {HOSTILE})', 'No finished slot is recorded')
+        assert len(re.findall(r'Next slot \d+-01-01 00:00:00 \+09:00\n', shown)) == 3
+        assert read_states(browser, *names) == ['runs', 'failing', 'runs']
+
+    second = start_bridge(config).ready()
+    assert_last_slots(second)
+    assert_fits(browser, tmp_path / 'active')
+    top = top_of(second)
+    assert re.search(r'^succeeds +\S+\+09:00 +2 +ok\nfails +\S+ +0 +dead\nnew +none recorded', top, re.MULTILINE)
+    assert f'fails: the last slot failed: HTTP 422: {HOSTILE}' in top
+
+    standby = start_bridge(config).ready()
+    assert 'No finished slot' not in open_page(browser, standby, 'Standby: the active bridge', 'Next slot') and 'LAST SLOT' not in top_of(standby)
+    assert read_states(browser, *names) == ['standby'] * 3
+    assert_fits(browser, tmp_path / 'standby')
+    second.kill()
+    assert_last_slots(standby)
+    assert len(api.requests) == 2 and browser.complaints() == []
+
+
+def test_a_schedule_without_its_broker_claims_no_role_and_no_next_slot(tmp_path, bus, api, start_bridge, browser):
+    with AmqpProxy(bus.broker.port) as proxy:
+        config = bridge_config(bus.url(port=proxy.port), yearly('digest', api.url), admin=ADMIN)
+        connected = start_bridge(config, services=False)
+        connected.wait_log('SCHEDULE-ACTIVE')
+    for number, bridge in enumerate((connected, start_bridge(config, services=False))):
+        shown = open_page(browser, bridge, 'not connected', 'schedule 0 0 1 1 * Asia/Tokyo', 'The last and the next slot are unknown')
+        assert 'Next slot' not in shown and 'Standby' not in shown and read_states(browser, 'digest') == ['waits']
+        assert re.search(r'^digest +0 0 1 1 \* Asia/Tokyo +no +\? ', top_of(bridge), re.MULTILINE)
+        assert_fits(browser, tmp_path / f'down{number}')
+
+
+def test_a_paused_schedule_blames_no_request(tmp_path, api, start_bridge, browser):
+    bus, clock = FileBus(tmp_path / 'bus.db'), WallClock()
+    tick = {'name': 'tick', 'from': {'schedule': 'every 1s'}, 'to': {'url': api.url}}
+    bridge = start_bridge(bridge_config(bus.url(), tick, yearly('off', api.url, paused=True), admin=ADMIN), environment=clock.environment).ready()
+    admin = Admin(bridge)
+    admin.post('/routes/tick/pause')
+    admin.wait_for('/routes/tick', lambda response: response.json()['schedule']['overdue_seconds'] > 0)
+    clock.jump(3600)
+    shown = open_page(browser, bridge, ' min; slots wait while the route is paused', 'route off is paused')
+    assert 'is overdue' not in shown + top_of(bridge) and 'Standby' not in shown and shown.count('Next slot') == 1
+    assert_fits(browser, tmp_path / 'paused')
+    admin.post('/routes/tick/resume')
+    browser.wait_for('Skipped since start: 3,')
+
+
+def test_a_failing_slot_has_no_key_and_its_skip_ends_the_probes(tmp_path, api, start_bridge, browser):
+    bus = FileBus(tmp_path / 'bus.db')
+    api.respond = lambda request: 500
+    digest = yearly('digest', api.url, on_block='wait', order_block_max='100ms', backoff={'base': '20ms'})
+    bridge = start_bridge(bridge_config(bus.url(), digest, admin=ADMIN)).ready()
+    make_due(bus, 'digest')
+    open_page(browser, bridge, 'a slot has held up the schedule', 'dead-letter the slot', 'Checking whether the API has recovered')
+    assert 'key' not in browser.run("return document.getElementById('remarks').innerText")
+    assert_fits(browser, tmp_path / 'blocked')
+    assert Admin(bridge).post('/routes/digest/skip', json.dumps({'id': api.requests.get(0).key})).status == 200
+    shown = open_page(browser, bridge, ': dead-lettered (HTTP 500')
+    assert 'hecking whether' not in shown + top_of(bridge)
+    assert_fits(browser, tmp_path / 'skipped')
+
+
+def test_a_stop_shows_which_routes_drain_and_which_have_ended(tmp_path, api, ask, browser):
+    gate = api.hold()
+    inbound = [{'name': f'to-{name}', 'from': {'http': f'/{name}'}, 'to': {'queue': name}} for name in ('busy', 'idle')]
+    outbound = [{'name': name, 'from': {'queue': name}, 'to': {'url': api.url}} for name in ('idle', 'busy')]
+    bridge, client = ask(FileBus(tmp_path / 'bus.db').url(), *inbound, *outbound, yearly('digest', api.url), admin=ADMIN)
+    assert client.send('/busy', '{}')[0] == 202
+    api.requests.wait_for(1)
+    open_page(browser, bridge, 'to-busy')
+    bridge.terminate()
+    expected = {'busy': 'draining', 'idle': 'stopped', 'digest': 'stopped', 'to-busy': 'stopped', 'to-idle': 'stopped'}
+    poll(lambda: read_states(browser, *expected) == list(expected.values()), 'the states of the stop')
+    assert sorted(re.findall(r'^(\S+) +(draining|stopped|runs|waits)', top_of(bridge), re.MULTILINE)) == sorted(expected.items())
+    assert read_row(browser, 'idle')['Delivered'] == '' and read_row(browser, 'to-busy')['Delivered'] == '1'
+    assert_fits(browser, tmp_path / 'stop')
+    gate.answer(200)
+    assert bridge.wait_exit() == 0
+
+
+def test_a_failing_route_with_a_long_name_is_found_by_its_state_and_by_its_queue(tmp_path, api, start_bridge, browser):
+    bus, name = FileBus(tmp_path / 'bus.db'), 'customer_invoices_of_the_western_region'
+    api.respond = lambda request: (500, {'Content-Type': 'text/plain', 'body': '<customer_id> is required'})
+    routes = [{'name': f'route{number}', 'from': {'binding': {'exchange': 'amq.topic', 'keys': [f'k{number}'], 'queue': f'queue{number}'}},
+               'to': {'url': api.url}, 'backoff': {'schedule': ['1h']}} for number in range(11)]
+    routes[7]['name'] = name
+    bridge = start_bridge(bridge_config(bus.url(), *routes, admin=ADMIN), services=False).ready()
+    bus.publish(b'{}', exchange='amq.topic', key='k7', properties={'message_id': '6a0c1b0e-0001-4000-8000-000000000000'})
+    open_page(browser, bridge, 'failing: 1', 'runs: 10', 'Latest error: HTTP 500: <customer_id> is required')
+    assert_fits(browser, tmp_path / 'failing')
+
+    def choose(state, search, expected):
+        browser.run("""[document.getElementById('states').value, document.getElementById('name').value] = arguments
+                       document.getElementById('choice').dispatchEvent(new Event('input'))""", state, search)
+        script = "return [...document.querySelectorAll('#routes td[data-head=Route]')].map(cell => cell.innerText.split('\\n')[0])"
+        poll(lambda: browser.run(script) == expected, f'the routes {expected}')
+
+    choose('failing', '', [name])
+    choose('', 'queue3', ['route3'])
+    choose('runs', 'queue7', [])
+    assert_fits(browser, tmp_path / 'none')
+    assert re.findall(r'^(\S+) +(?:failing|runs) ', top_of(bridge, '--state', 'failing'), re.MULTILINE) == [name]
+    assert Admin(bridge).route(name).items() >= {'state': 'runs', 'breaker': {'state': 'closed'}}.items()
+    assert len(Admin(bridge).ask('/routes?state=runs').json()) == 11
+
+
+def test_each_of_six_blocked_keys_has_a_command_and_a_standby_says_that_it_waits(tmp_path, bus, api, start_bridge, browser):
+    api.respond = lambda request: 500 if request.key.startswith('bad') else 200
+    routes = queue_routes(bus, api.url, 'ledger', order='key', order_key='{json:/account}', on_block='wait', order_block_max='100ms', breaker='off',
+                          backoff={'base': '20ms', 'cap': '100ms'})
+    active, standby = (start_bridge(bridge_config(bus.url(), *routes, admin=ADMIN), services=False).ready() for _ in range(2))
+    keys, numbers = [f'bad-{number}' for number in range(6)], itertools.count()
+
+    def send(key):
+        bus.publish(json.dumps({'account': key}).encode(), exchange='', key='ledger', properties={'message_id': key})
+
+    def skippable(text):
+        return sorted(re.findall(r'skip CONFIG --route ledger (\S+)', text))
+
+    def has_each_command():
+        send(f'good-{next(numbers)}')  # only a failure between successes makes an event suspect
+        return skippable(browser.text()) == skippable(top_of(active)) == keys
+
+    for key in keys:
+        send(key)
+    open_page(browser, active, 'blocked')
+    poll(has_each_command, 'a command for each key')
+    assert_fits(browser, tmp_path / 'blocked')
+
+    open_page(browser, standby, 'Standby: this bridge waits for its turn', '\nready\n')
+    assert read_row(browser, 'ledger').items() >= {'State': 'standby', 'Waiting': '0+'}.items()
+    assert re.search(r'^ledger +standby ', top_of(standby), re.MULTILINE)
+    assert_fits(browser, tmp_path / 'standby')
+
+
+def test_the_command_for_a_shared_dead_letter_queue_shows_all_its_causes_and_spares_a_strict_route(tmp_path, bus, api, start_bridge, browser):
+    bodies = {'/shop': ('text/plain', '<customer_id> is required'), '/crm': ('text/plain', '<vat_id> is required'),
+              '/ledger': ('text/html', '<h1>&lt;iban&gt; is required</h1>')}
+    api.respond = lambda request: (422, dict(zip(('Content-Type', 'body'), bodies[request.path])))
+    shared = queue_routes(bus, api.url, 'shop', 'crm', dead_letter={'queue': 'failed'})
+    bus.bind_queue('ledger', keys=(), durable=True, arguments={'x-queue-type': 'quorum', 'x-single-active-consumer': True})
+    strict = {'name': 'ledger', 'from': {'queue': 'ledger'}, 'to': {'url': f'{api.url}/ledger'}, 'strict': True, 'order': 'queue', 'delivery_limit': 'none'}
+    bridge = start_bridge(bridge_config(bus.url(), *shared, strict, admin=ADMIN), services=False).ready()
+    send_events(bus, 'shop', *'ab')
+    send_events(bus, 'crm', *'cdefg')
+    send_events(bus, 'ledger', 'h')
+    bus.publish(b'{}', exchange='', key='celadon.dead.ledger')
+    shown = open_page(browser, bridge, 'queue failed has 7 dead letters', 'HTTP 422: <vat_id> is required', 'HTTP 422: <iban> is required')
+    assert_fits(browser, tmp_path / 'dead')
+    words = shlex.split(re.search(r'for the causes: celadon (.*) \(CONFIG', shown)[1].replace('CONFIG', bridge.config_path))
+    summary = run_program(*words).stdout
+    assert '7 of 7 dead letters' in summary
+    assert re.search(r'5 .*HTTP 422: <vat_id> is required\n +2 .*HTTP 422: <customer_id> is required', summary)
+    assert run_program(*words[:-1], 'shop').returncode == 64

@@ -155,16 +155,27 @@ def test_a_bridge_that_starts_without_its_broker_lists_its_routes_only_in_the_st
 
 
 @pytest.mark.long
-def test_delayed_messages_are_counted_nowhere_and_top_says_so(bus, api, ask):
-    inbound = [{'name': name, 'from': {'http': f'/{name}'}, 'to': {'queue': 'shop', **more}}
-               for name, more in (('now', {}), ('later', {'delay': '1h'}), ('soon', {'delay': '{headers.delay}'}))]
-    bridge, client = ask(bus.url(), *inbound, consumer('shop', api.url), admin=ADMIN)
+def test_delayed_messages_make_only_their_destinations_count_a_minimum_and_only_while_they_wait(bus, api, ask):
+    inbound = [{'name': f'to-{queue}', 'from': {'http': f'/{queue}'}, 'to': {'queue': queue, 'delay': '{json:/delay}'}} for queue in ('shop', 'crm')]
+    routes = *inbound, consumer('shop', api.url), consumer('crm', api.url)
+    bridge, client = ask(bus.url(), *routes, admin=ADMIN)
     admin = Admin(bridge.ready())
-    assert client.send('/later', '{}')[0] == 202
-    poll(lambda: any(name.startswith('celadon.delay.') and queue.ready for name, queue in bus.queues().items()), 'the message in a step queue')
-    wait_for_waiting(admin, shop=0)
+
+    def minimums(admin):
+        return [name for name, route in routes_of(admin).items() if route.get('waiting_is_minimum')]
+
+    wait_for_waiting(admin, shop=0, crm=0)
+    assert minimums(admin) == [] and 'Delayed' not in top(admin)
+    assert client.send('/shop', '{"delay": "1s"}')[0] == 202
+    api.requests.wait_for(1)
+    poll(lambda: minimums(admin) == [], 'an exact count')
+
+    assert client.send('/shop', '{"delay": "1h"}')[0] == 202
+    poll(lambda: minimums(admin) == ['shop'], 'a minimum')
+    replica = Admin(ask(bus.url(), *routes, admin=ADMIN)[0].ready())
+    poll(lambda: minimums(replica) == ['shop'], 'a minimum in a replica that has published nothing')
     shown = top(admin)
-    assert 'Delayed messages of later and 1 more route wait in the broker, and are not counted.' in shown
+    assert re.search(r'^shop +runs .* 0\+ ', shown, re.MULTILINE) and 'Delayed messages may be waiting in the broker for shop, and' in shown
     assert 'celadon.delay.' not in shown + admin.ask('/status').text + admin.ask('/metrics').text
 
 

@@ -12,6 +12,7 @@ import time
 import pytest
 
 from parts import USER, Admin, Feed, FileBus, WallClock, bridge_config, check_config, poll, process, run_program, value
+from parts.bridge import released_program
 from parts.definitions import add_powerless_user, import_definitions, printed_definitions
 from parts.diagnosed import Report
 from parts.rabbitmq import PASSWORD
@@ -231,10 +232,78 @@ def test_only_one_replica_reports_that_it_is_active(file_url, api, start_bridge)
         admin = Admin(bridge)
         schedule = admin.route('tick')['schedule']
         assert '-02-28T23:00:00' in schedule.pop('next_slot')
-        assert schedule == {'expression': '0 0 29 2 *', 'timezone': 'Etc/GMT-1', 'active': is_active, 'overdue_seconds': 0, 'skipped_slots': 0}
+        assert schedule.pop('next_slot_local').endswith('-02-29T00:00:00+01:00')
+        assert schedule == {'expression': '0 0 29 2 *', 'timezone': 'Etc/GMT-1', 'active': is_active, 'standby': not is_active, 'overdue_seconds': 0,
+                            'skipped_slots': 0}
         assert value(admin.metrics(), 'schedule_active', route='tick') == is_active
         top = run_program('top', '--once', '--admin', admin.address.removeprefix('http://')).stdout
-        assert re.search(rf'tick +0 0 29 2 \* Etc/GMT-1 +{"yes" if is_active else "no"} +\d+-02-28T23:00:00Z', top) and 'standby' not in top
+        assert re.search(rf'tick +0 0 29 2 \* Etc/GMT-1 +{"yes" if is_active else "no"} +\d+-02-29T00:00:00\+01:00', top)
+        assert 'may be a standby' not in top and re.search(rf'^tick +{"runs" if is_active else "standby"} ', top, re.MULTILINE)
+
+
+def last_run_of(bridge):
+    return Admin(bridge).route('tick')['schedule'].get('last_run', {})
+
+
+@pytest.mark.long
+@pytest.mark.sanitized
+def test_the_last_run_reaches_the_replica_that_holds_the_state_and_a_replay_corrects_it(tmp_path, api, start_bridge):
+    """The first bridge stops during the run, so the second bridge has the state when the run ends."""
+    file_bus, gate = FileBus(tmp_path / 'bus.db'), api.hold()
+    config = scheduled(file_bus.url(), api.url, {'schedule': '@yearly'})
+    first = start_bridge(config)
+    first.wait_log('SCHEDULE-ACTIVE')
+    second = start_bridge(config).ready()
+    rewind_schedule(file_bus, 'celadon.schedule.tick', time.time() - 366 * 86400)
+    slot = json.loads(api.requests.get(0).body)['slot']
+    first.terminate()
+    second.wait_log('SCHEDULE-ACTIVE')
+    gate.answer(422)
+    assert first.wait_exit() == 0
+    poll(lambda: last_run_of(second).items() >= {'slot': slot, 'outcome': 'dead'}.items(), 'the dead letter')
+    assert Admin(second).route('tick')['failing']
+
+    second.kill()
+    third = start_bridge(config).ready()
+    poll(lambda: last_run_of(third).get('error', '').startswith('HTTP 422'), 'the outcome after a kill')
+    api.respond = lambda request: 200
+    assert run_program('bridge', 'replay', third.config_path).returncode == 0
+    poll(lambda: last_run_of(third)['outcome'] == 'ok', 'the replay')
+    assert not Admin(third).route('tick')['failing'] and len(api.requests) == 2
+
+
+@pytest.mark.long
+def test_a_blocked_report_of_a_run_does_not_delay_the_slots_acknowledgement(broker, bus, api, start_bridge):
+    gate = api.hold()
+    bridge = start_bridge(scheduled(bus.url(), api.url, {'schedule': '@yearly'})).ready()
+    rewind_schedule(bus, 'celadon.schedule.tick', time.time() - 366 * 86400)
+    api.requests.wait_for(1)
+    poll(lambda: bus.queue('celadon.schedule.tick').unacked == 1, 'the unacknowledged slot')
+    with broker.memory_alarm():
+        gate.answer(200)
+        poll(lambda: bus.queue('celadon.schedule.tick').unacked == 0, 'the acknowledgement')
+        assert last_run_of(bridge) == {}
+    poll(lambda: last_run_of(bridge).get('outcome') == 'ok', 'the report')
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('end, repeats_max', [('kill', 4), ('drain', 0)])
+def test_the_last_release_shares_a_schedule_without_a_missed_slot(bus, api, start_bridge, end, repeats_max):
+    """The last release inherits a report and a state with `last_run`. A kill may repeat one run."""
+    config = scheduled(bus.url(), api.url)
+    bridges = [start_bridge(config).ready()]
+    for executable in released_program(), None, released_program(), None:
+        bridges.append(start_bridge(config, executable=executable).ready())
+        api.answered.wait_for(len(api.answered) + 1)
+        getattr(bridges[-2], end)()
+        bridges[-1].wait_log('SCHEDULE-ACTIVE')
+    slot = json.loads(api.requests.get(len(api.requests)).body)['slot']
+    poll(lambda: last_run_of(bridges[-1]).get('slot', '') >= slot, 'a last run')
+    assert bridges[-1].drain() == 0
+    bodies = [json.loads(request.body) for request in api.requests.items()]
+    slots = {slot for body in bodies for slot in range(seconds(body['first_slot']), seconds(body['slot']) + 1)}
+    assert slots == set(range(min(slots), max(slots) + 1)) and len(bodies) - len({body['slot'] for body in bodies}) <= repeats_max
+    assert {line.id for bridge in bridges for line in bridge.log.items()}.isdisjoint({'SCHEDULE-LOST', 'SCHEDULE-DROPPED', 'SCHEDULE-DIFFERS'})
 
 
 @pytest.mark.long
