@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """The records of celadon.django: results, cancelling, and running again. test_django_records_ledger.py has the random faults."""
 import json
+import re
 import signal
 import sqlite3
+import textwrap
 import time
 import uuid
 
 import pytest
 
 from django_project import DEAD, QUEUE, WORKERS, only_on
+from installing import ROOT
 from parts import poll
 from recorded_site import APPLICATIONS, VARIANTS, Raised, on, shop, variant  # noqa: F401, fixtures
 
@@ -397,6 +400,12 @@ def test_a_success_restores_a_record_that_the_database_has_lost(shop):
 
 
 # --- Deploying
+
+def test_the_manual_shows_this_setting_and_the_shipped_alert():
+    page = (ROOT / 'docs/python/task-records.md').read_text()
+    rule = re.search(r'```yaml\n(.*?)```', page, re.DOTALL)[1]
+    assert f'INSTALLED_APPS += {APPLICATIONS[1:2]}' in page and textwrap.indent(rule, ' ' * 6) in (ROOT / 'monitoring/alerts.yaml').read_text()
+
 
 @latest
 def test_after_a_deploy_in_the_wrong_order_only_the_tasks_that_wait_are_ready(shop):
