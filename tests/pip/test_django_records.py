@@ -493,6 +493,21 @@ def test_pruning_takes_only_the_records_that_nothing_needs(shop):
     assert list_numbers() == list(range(len(kept)))
 
 
+@only_on('6.1')
+def test_pruning_continues_behind_its_last_batch_and_later_returns_for_a_task_that_ended_late(shop):
+    shop.web(f'''
+        import uuid
+        from celadon._django.records import chores
+        old = time.time() - 8 * {DAY_S}
+        for due_at in old, time.time():
+            results.select().create(id=uuid.uuid4(), queue='shop.default', status='SUCCESSFUL', run=1, attempts=1, enqueued_at=old, due_at=due_at, changed_at=0)
+        chores.ROUND_S, worker = 0, chores.Chores(os.environ['CELADON_URL'], ['shop.default'])''')
+    run_round = 'worker.run_round(); results.select().count()'
+    assert shop.web(run_round) == 1
+    assert shop.web(f'results.select().update(due_at=old); {run_round}') == 1
+    assert shop.web(f'chores.SEARCH_S = 0; {run_round}') == 0
+
+
 # --- Prices
 
 COUNT_STATEMENTS = '''
