@@ -187,11 +187,13 @@ RACES = '''
 
     failed, other, waiting = create_invoice.enqueue(1), create_invoice.enqueue('Müller 5601'), delay(send_reminder, 2)
     work()
+    old_page = operator.open(QUEUES)
     press_together(QUEUES, 'Run now')
     press_together(failed, 'Run again')
     press_together(other, 'Dismiss')
     press_together(waiting, 'Cancel the task')
     work()
+    assert old_page.press('Run now').messages == ['This run of the schedule was already enqueued.']
     assert (count('report'), count('invoice 1'), LogEntry.objects.count()) == (1, 2, 4)
     operator.open(QUEUES).press('Run now')
     work()

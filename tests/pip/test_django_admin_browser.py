@@ -39,7 +39,7 @@ def ask_to_cancel_all(browser):
 def test_no_page_scrolls_sideways(admin, browser, tmp_path):
     """The test leaves its screenshots in its folder."""
     admin.configure(SCHEDULES={'nightly-report': {'task': 'shop.tasks.report_sales', 'schedule': '0 3 * * *', 'timezone': 'America/New_York'},
-                                 'shop.tasks.synchronize_the_stock_of_all_warehouses': {'task': 'shop.tasks.fail', 'schedule': 'every 1h'}})
+                               'shop.tasks.synchronize_the_stock_of_all_warehouses': {'task': 'shop.tasks.fail', 'schedule': 'every 1h'}})
     failed = admin.check('''
         failed = enqueue_failure('ж' * 70, {'url': 'https://shop.example/' + 'orders/' * 40}, error='W' * 300 + ' 🍕', cause='the disk is read-only')
         create_invoice.enqueue(2058), send_receipt.enqueue(2059), delay(send_reminder, 2060)
