@@ -90,6 +90,23 @@ def test_the_admin_api_and_doctor_tell_the_standby_from_the_active_bridge(bus, a
     assert TURN_QUEUE not in site.doctor().problems
 
 
+@pytest.mark.long
+def test_a_bridge_that_finds_its_source_missing_is_not_ready_although_it_has_waited_for_a_turn(bus, api, start):
+    declare(bus)
+    bridges = [start(config(bus, api)) for _ in range(2)]
+    bus.delete_queue('orders')
+    bus.close_connections()  # a standby looks at its source only after a reconnect
+    for bridge in bridges:
+        bridge.log.first(lambda line: line.id == 'TRANSPORT-NOT-RESTORED' and 'queue "orders"' in line.text)
+        assert Admin(bridge).ask('/readyz').status == 503
+
+    declare(bus)
+    for bridge in bridges:
+        Admin(bridge).wait_for('/readyz', lambda response: response.status == 200)
+    publish(bus, range(6))
+    assert_all_arrive_in_order(api, 6)
+
+
 @pytest.mark.parametrize('queue, source', [
     ({'arguments': SINGLE}, None),
     ({'auto_delete': True}, None),
