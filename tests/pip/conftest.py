@@ -10,6 +10,7 @@ from admin_project import admin  # noqa: F401, a fixture
 from django_project import make_environment, postgres, setup, site  # noqa: F401, fixtures
 from installing import Shell
 from parts import RabbitMQ, process
+from recorded_site import shop, variant  # noqa: F401, fixtures
 
 NEWEST_PYTHON = '3.15'
 

@@ -13,7 +13,7 @@ import pytest
 from django_project import DEAD, QUEUE, WORKERS, only_on
 from installing import ROOT
 from parts import poll
-from recorded_site import APPLICATIONS, VARIANTS, Raised, on, shop, variant  # noqa: F401, fixtures
+from recorded_site import APPLICATIONS, VARIANTS, Raised, on
 
 DAY_S = 24 * 60 * 60
 ERRORS = '[error.exception_class_path for error in result.errors]'
@@ -461,7 +461,8 @@ def test_a_router_chooses_the_records_database(shop):
     (shop.folder / 'routers.py').write_text('class Router:\n    def allow_migrate(self, alias, label, **hints):\n'
                                             '        return (alias == "other") == (label == "celadon_records")')
     shop.postgres.query('DROP TABLE celadon_record')
-    shop.configure(DATABASE_ROUTERS=['routers.Router'], DATABASES={'default': shop.database, 'other': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'other.db'}})
+    other = {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'other.db'}
+    shop.configure(DATABASE_ROUTERS=['routers.Router'], DATABASES={'default': shop.database, 'other': other})
     assert shop.manage('migrate', '--database', 'other').returncode == 0
     cancelled, kept = shop.web('with transaction.atomic(): ids = [give.enqueue(name).id for name in ("cancelled", "kept")]\ncancel(ids[0]); ids')
     with shop.start(WORKERS) as worker:
@@ -478,8 +479,9 @@ def test_pruning_takes_only_the_records_that_nothing_needs(shop):
                                       'SCHEDULES': {'yearly': {'task': 'jobs.tasks.echo', 'schedule': '0 0 1 1 *'}}}})
     shop.set_constants(chores_ROWS_MAX=2, chores_OVERDUE_S=10**9)
     # The queue, the status, the run, and the age in days. The worker consumes only shop.mail.
-    kept = [('shop.mail', 'SUCCESSFUL', 1, 0.9), ('shop.mail', 'SUCCESSFUL', 2, 106), ('other.default', 'SUCCESSFUL', 1, 106), ('shop.schedule.yearly', 'SUCCESSFUL', 1, 300),
-            *(('shop.mail', status, 1, 106) for status in ('CANCELLED', 'DISMISSED')), *(('shop.mail', status, 1, 999) for status in ('FAILED', 'READY', 'RUNNING'))]
+    kept = [('shop.mail', 'SUCCESSFUL', 1, 0.9), ('shop.mail', 'SUCCESSFUL', 2, 106), ('other.default', 'SUCCESSFUL', 1, 106),
+            ('shop.schedule.yearly', 'SUCCESSFUL', 1, 300), *(('shop.mail', status, 1, 106) for status in ('CANCELLED', 'DISMISSED')),
+            *(('shop.mail', status, 1, 999) for status in ('FAILED', 'READY', 'RUNNING'))]
     pruned = [*[('shop.mail', 'SUCCESSFUL', 1, 1.1)] * 5, ('shop.mail', 'SUCCESSFUL', 2, 108), ('other.default', 'SUCCESSFUL', 1, 108),
               ('shop.schedule.yearly', 'SUCCESSFUL', 1, 665), *(('shop.mail', status, 1, 108) for status in ('CANCELLED', 'CANCELLING', 'DISMISSED'))]
     shop.web(f'''
@@ -524,7 +526,8 @@ def test_a_record_costs_a_request_no_statement_and_a_project_without_records_not
     shop.postgres.query('DROP TABLE celadon_record')
     shop.configure(INSTALLED_APPS=WITHOUT_RECORDS)
     assert with_record == 1 and shop.web(COUNT_STATEMENTS) == [statements, 0]
-    assert shop.web('backend.supports_get_result, type(give.enqueue(1)).__name__, "celadon._django.records.models" in sys.modules') == [False, 'TaskResult', False]
+    assert shop.web('backend.supports_get_result, type(give.enqueue(1)).__name__') == [False, 'TaskResult']
+    assert not shop.web('"celadon._django.records.models" in sys.modules')
     for call, error in ('give.enqueue(1).refresh()', 'NotImplementedError'), ('cancel("x")', "add 'celadon.django.Records'"), ('run_again("x")', 'Improperly'):
         with pytest.raises(Raised, match=error):
             shop.web(call)

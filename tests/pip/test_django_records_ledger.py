@@ -12,7 +12,7 @@ import pytest
 
 from django_project import DEAD, WORKERS, only_on
 from parts import PATIENCE_S, RabbitMQ, poll, releases
-from recorded_site import VARIANTS, on, open_site, shop, variant  # noqa: F401, fixtures
+from recorded_site import VARIANTS, on, open_site
 
 SEED = int(os.environ.get('CELADON_SEED') or random.randrange(10**6))
 OUTAGE_S = 2
