@@ -25,18 +25,34 @@ static int ignore_event(cel_ctx *ctx, const cel_notification *event, void *unuse
         return 0;
 }
 
-static void start(cel_ctx *ctx, replica *r)
+static int start_on_queue(cel_ctx *ctx, replica *r, const cel_queue *queue)
 {
-        const cel_notification_listener_options options = {
-                .queues = &source, .queues_n = 1, .in_order = true, .on_notification = ignore_event};
+        const cel_notification_listener_options options = {.queues = queue,
+                                                           .queues_n = 1,
+                                                           .in_order = true,
+                                                           .long_consumer_timeout = true,
+                                                           .on_notification = ignore_event};
 
         CHECK_INT(cel_transport_open(ctx, SITE_URL, &r->bus), 0);
         CHECK_INT(bridge_turn_open(ctx, r->bus, &park, "route", SOURCE, &r->turn), 0);
         CHECK(r->turn != NULL);
-        CHECK_INT(cel__listener_open(ctx, r->bus, &options,
-                                     (cel__listener_hooks){.turn = {bridge_turn_grant, r->turn}},
-                                     &r->listener),
-                  0);
+        return cel__listener_open(ctx, r->bus, &options,
+                                  (cel__listener_hooks){.turn = {bridge_turn_grant, r->turn}}, &r->listener);
+}
+
+static void start(cel_ctx *ctx, replica *r)
+{
+        CHECK_INT(start_on_queue(ctx, r, &source), 0);
+}
+
+/* The broker refuses a stream's consumer on the source. */
+static int start_refused(cel_ctx *ctx, replica *r)
+{
+        cel_auto(cel_headers) *arguments = NULL;
+
+        CHECK_INT(cel_headers_new(&arguments), 0);
+        CHECK_INT(cel_headers_set_str(arguments, "x-queue-type", "stream"), 0);
+        return start_on_queue(ctx, r, &(cel_queue){.name = SOURCE, .passive = true, .arguments = arguments});
 }
 
 static void stop(cel_ctx *ctx, replica *r)
@@ -45,7 +61,8 @@ static void stop(cel_ctx *ctx, replica *r)
                 return;
         CEL_WITHIN_MS(ctx, SECONDS(5));
 
-        cel_notification_listener_close(ctx, r->listener);
+        if (r->listener)
+                cel_notification_listener_close(ctx, r->listener);
         bridge_turn_close(ctx, r->turn);
         cel_transport_close(ctx, r->bus);
         *r = (replica){0};
@@ -212,6 +229,37 @@ WORLD_TEST(a_consumer_that_ends_hands_the_turn_over_unless_it_keeps_the_turn)
         cel_notification_listener_resubscribe(second.listener);
         CHECK_INT(pass_seconds(ctx, 5), 1);
         check_active(ctx, &second);
+        stop_all(ctx);
+}
+
+WORLD_TEST(a_replica_that_has_the_turn_at_its_start_fails_if_its_consumer_is_refused)
+{
+        declare_source(ctx);
+        CHECK_INT(start_refused(ctx, &first), CEL_ECONFLICT);
+        stop_all(ctx);
+}
+
+WORLD_TEST(a_replica_whose_consumer_is_refused_after_a_takeover_keeps_the_turn_and_is_never_ready)
+{
+        declare_source(ctx);
+        start(ctx, &first);
+        CHECK_INT(start_refused(ctx, &second), 0);
+        stop(ctx, &first);
+        pass_seconds(ctx, 2);
+        for (int i = 0; i < 120; i++) {
+                CHECK_INT(pass_seconds(ctx, 1), 0);
+                CHECK_INT(bridge_turn_get_state(second.turn), BRIDGE_TURN_ACTIVE);
+                CHECK(!cel_notification_listener_consumes(second.listener));
+        }
+        stop_all(ctx);
+}
+
+WORLD_TEST(a_consumer_that_starts_again_without_a_refused_timeout_keeps_the_turn)
+{
+        site.broker.vhost.has_4_3_timeouts = true;
+        start_both(ctx);
+        CHECK_INT(pass_seconds(ctx, 5), 1);
+        check_active(ctx, &first);
         stop_all(ctx);
 }
 
