@@ -168,7 +168,7 @@ def test_failed_tasks_are_selected_by_name_and_time(shop):
     assert count_statuses(shop) == {'FAILED': 3, 'READY': 1}
 
     assert shop.manage('celadon_failed', 'dismiss', '--until', '7d').stdout.split()[-1] == '1'
-    assert shop.manage('celadon_failed', 'run-again', '--task', 'jobs.tasks.mail', '--task', 'other').stdout.split()[-1] == '1'
+    assert shop.manage('celadon_failed', 'run-again', '--task', 'jobs.tasks.mail', '--task', 'jobs.tasks.other').stdout.split()[-1] == '1'
     assert count_statuses(shop) == {'DISMISSED': 1, 'FAILED': 1, 'READY': 2}
     assert [body['args'] for body in shop.take_bodies(QUEUE, 2)] == [['waiting'], ['letter']]
 
@@ -182,6 +182,7 @@ def test_a_mistake_changes_no_task(shop):
 
     add_failures(shop, ['a'])
     assert '--all' in refuse('dismiss')
+    assert 'dotted name' in refuse('dismiss', '--task', 'mail')
     for text in '', 'yesterday', '2026-02-30':
         assert '--since' in refuse('dismiss', '--all', '--since', text)
     assert '--until' in refuse('dismiss', '--since', '-1h', '--until', '-2h')
