@@ -164,7 +164,7 @@ def test_failed_tasks_are_selected_by_name_and_time(shop):
     assert select() == ['old', 'new', 'letter']
     assert select('--task', 'jobs.tasks.pay', '--since', '-2h') == ['new']
     assert select('--since', '2023-11-14T22:13:20', '--until', '2023-11-15') == ['old']
-    assert select('--until', '2023-11-14T23:13:20+01:00') == select('--task', '') == []
+    assert select('--until', '2023-11-14T23:13:20+01:00') == []
     assert count_statuses(shop) == {'FAILED': 3, 'READY': 1}
 
     assert shop.manage('celadon_failed', 'dismiss', '--until', '7d').stdout.split()[-1] == '1'
@@ -182,7 +182,8 @@ def test_a_mistake_changes_no_task(shop):
 
     add_failures(shop, ['a'])
     assert '--all' in refuse('dismiss')
-    assert 'dotted name' in refuse('dismiss', '--task', 'mail')
+    for name in '', 'mail':
+        assert 'dotted name' in refuse('dismiss', '--task', name)
     for text in '', 'yesterday', '2026-02-30':
         assert '--since' in refuse('dismiss', '--all', '--since', text)
     assert '--until' in refuse('dismiss', '--since', '-1h', '--until', '-2h')
