@@ -119,7 +119,7 @@ static json_t *group_json(const bridge_fleet *fleet, const queue_group *group, b
                          "queues_count", (json_int_t)group->queues_n, "queues", queues);
 }
 
-json_t *bridge_watch_find_dead_letters(const bridge_watch *watch, json_t *notes)
+json_t *bridge_watch_find_dead_letters(const bridge_watch *watch, json_t *notes, size_t *omitted_n)
 {
         queue_group strict = {0}, others = {0};
         bridge_names strict_routes = {0};
@@ -135,6 +135,7 @@ json_t *bridge_watch_find_dead_letters(const bridge_watch *watch, json_t *notes)
                                      queue);
         }
         add_strict_notes(&strict, &strict_routes, notes);
+        *omitted_n += strict.queues_n - MIN(strict.queues_n, QUEUES_NAMED + 1);
         bridge_names_fini(&strict_routes, NULL);
         return is_mapped ? group_json(watch->fleet, &others, is_complete) : NULL;
 }

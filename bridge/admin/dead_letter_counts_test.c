@@ -17,6 +17,7 @@ typedef struct site {
         bridge_fleet fleet;
         bool is_poll_incomplete;
         json_t *notes, *found; /* owned; of the last find() */
+        size_t omitted_n;
 } site;
 
 static void site_init(site *s, const unsigned messages[ROUTES])
@@ -49,7 +50,7 @@ static void find(site *s)
 
         site_fini(s);
         s->notes = json_array();
-        s->found = bridge_watch_find_dead_letters(&watch, s->notes);
+        s->found = bridge_watch_find_dead_letters(&watch, s->notes, &s->omitted_n);
 }
 
 static const char *queue_member(const site *s, size_t i, const char *member)
@@ -132,6 +133,7 @@ TEST(the_fourth_note_on_strict_routes_counts_the_rest)
         s.queues[4].state.messages = 1;
         find(&s);
         CHECK(json_array_size(s.notes) == 4 && note_has(&s, 3, "2 more queues"));
+        CHECK_INT(s.omitted_n, 1);
         site_fini(&s);
 }
 

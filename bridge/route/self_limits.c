@@ -60,7 +60,9 @@ static bridge_self_limit describe_probes(const bridge_breaker *breaker, cel_time
         return (bridge_self_limit){"probe", (double)gap_ms / 1000, "seconds between probes",
                                    is_tripped ? "the circuit breaker is open"
                                               : "no request has succeeded since an event failed",
-                                   is_backoff ? "backoff" : "breaker.open"};
+                                   is_tripped   ? "breaker.open"
+                                   : is_backoff ? "backoff"
+                                                : "breaker"};
 }
 
 /* A probe is an event's request. An ordered route parks no event, so it sends no probe while it holds no event. */

@@ -540,7 +540,9 @@ def test_each_schedule_shows_its_last_slot_after_a_restart_and_after_a_takeover(
     assert f'fails: the last slot failed: HTTP 422: {HOSTILE}' in top
 
     standby = start_bridge(config).ready()
-    assert 'No finished slot' not in open_page(browser, standby, 'Standby: the active bridge', 'Next slot') and 'LAST SLOT' not in top_of(standby)
+    shown = open_page(browser, standby, 'Standby: the active bridge')
+    assert 'No finished slot' not in shown and 'Next slot' not in shown and 'LAST SLOT' not in top_of(standby)
+    assert read_row(browser, 'fails')['Waiting'] == '0+'
     assert read_states(browser, *names) == ['standby'] * 3
     assert_fits(browser, tmp_path / 'standby')
     second.kill()
@@ -570,6 +572,7 @@ def test_a_paused_schedule_blames_no_request(tmp_path, api, start_bridge, browse
     clock.jump(3600)
     shown = open_page(browser, bridge, ' min; slots wait while the route is paused', 'route off is paused')
     assert 'is overdue' not in shown + top_of(bridge) and 'Standby' not in shown and shown.count('Next slot') == 1
+    assert shown.count('unknown until the route is resumed') == 1 and 'a paused route do not know the slots' in top_of(bridge)
     assert_fits(browser, tmp_path / 'paused')
     admin.post('/routes/tick/resume')
     browser.wait_for('Skipped since start: 3,')
@@ -587,6 +590,7 @@ def test_a_failing_slot_has_no_key_and_its_skip_ends_the_probes(tmp_path, api, s
     assert Admin(bridge).post('/routes/digest/skip', json.dumps({'id': api.requests.get(0).key})).status == 200
     shown = open_page(browser, bridge, ': dead-lettered (HTTP 500')
     assert 'hecking whether' not in shown + top_of(bridge)
+    assert 'skipped by an operator' in shown and ': skipped; last error: HTTP 500' in top_of(bridge)
     assert_fits(browser, tmp_path / 'skipped')
 
 
@@ -656,11 +660,34 @@ def test_each_of_six_blocked_keys_has_a_command_and_a_standby_says_that_it_waits
     open_page(browser, active, 'blocked')
     poll(has_each_command, 'a command for each key')
     assert_fits(browser, tmp_path / 'blocked')
+    assert top_of(active, '--route', 'other').count('(CONFIG is your YAML file)') == 3
 
     open_page(browser, standby, 'Standby: this bridge waits for its turn', '\nready\n')
     assert read_row(browser, 'ledger').items() >= {'State': 'standby', 'Waiting': '0+'}.items()
     assert re.search(r'^ledger +standby ', top_of(standby), re.MULTILINE)
     assert_fits(browser, tmp_path / 'standby')
+
+
+def test_blocked_keys_behind_a_closed_breaker_wait_for_a_shared_probe(tmp_path, api, start_bridge, browser):
+    bus = FileBus(tmp_path / 'bus.db')
+    api.respond = lambda request: 500
+    for account in range(3):
+        bus.publish(json.dumps({'account': account}).encode(), exchange='', key='ledger', properties={'message_id': f'pay-{account}'})
+    ledger = {'name': 'ledger', 'from': {'queue': 'ledger'}, 'to': {'url': api.url}, 'order': 'key', 'order_key': '{json:/account}',
+              'breaker': {'failures': 1000}, 'backoff': {'base': '20ms', 'cap': '20ms'}}
+    bridge = start_bridge(bridge_config(bus.url(), ledger, admin=ADMIN), services=False).ready()
+    Admin(bridge).wait_for('/routes/ledger', lambda response: response.json()['breaker']['state'] == 'closed' and any(
+        (limit['name'], limit['key']) == ('probe', 'breaker') for limit in response.json()['limits']))
+    assert 'breaker.open' not in open_page(browser, bridge, 'waits for a probe, which other failing events share')
+
+
+def test_the_headline_counts_unnamed_warnings_and_the_search_matches_paths_and_schedules(tmp_path, api, ask, browser):
+    inbound = {'name': 'reminders', 'from': {'http': '/later'}, 'to': {'queue': 'due'}}
+    bridge, _ = ask(FileBus(tmp_path / 'bus.db').url(), inbound, *(yearly(f'job{number}', api.url, paused=True) for number in range(6)), admin=ADMIN)
+    open_page(browser, bridge.ready(), '3 more routes are paused', 'ready, with 6 warnings')
+    assert 'ready, with 6 warnings' in top_of(bridge)
+    assert [found['name'] for found in Admin(bridge).ask('/routes?search=*/later*').json()] == ['reminders']
+    assert len(Admin(bridge).ask('/routes?search=0%200%201*').json()) == 6
 
 
 def test_the_command_for_a_shared_dead_letter_queue_shows_all_its_causes_and_spares_a_strict_route(tmp_path, bus, api, start_bridge, browser):

@@ -146,9 +146,36 @@ def test_parked_events_make_the_count_a_minimum_also_after_a_restart(tmp_path, a
     assert re.search(r'^shop +runs .* 0\+ +shop$', shown, re.MULTILINE) and '\nEvents parked in delay queues now: 1. ' in shown
 
 
+@pytest.mark.long
+def test_a_count_that_may_omit_the_events_of_another_bridge_is_a_minimum(bus, api, start_bridge):
+    api.hold()
+    declare(bus, 'shop')
+    bus.bind_queue('ledger', keys=(), durable=True, arguments={'x-queue-type': 'quorum', 'x-single-active-consumer': True})
+    config = bridge_config(bus.url(), consumer('shop', api.url), consumer('ledger', api.url, order='queue'), admin=ADMIN)
+
+    def wait_for_counts(admin, **expected):
+        poll(lambda: dict(re.findall(r'^(\w+) +runs .* (\S+) +\1$', top(admin), re.MULTILINE)) == expected, f'the counts {expected}')
+
+    active = Admin(start_bridge(config, services=False).ready())
+    send(bus, 'ledger', 3)
+    wait_for_counts(active, shop='0', ledger='2')
+    wait_for_counts(Admin(start_bridge(config, services=False).ready()), shop='0+', ledger='0+')
+    wait_for_counts(active, shop='0+', ledger='2')
+
+
+def test_a_paused_route_without_a_count_still_mentions_its_delayed_messages(bus, api, ask):
+    inbound = {'name': 'later', 'from': {'http': '/later'}, 'to': {'queue': 'shop', 'delay': '1h'}}
+    bridge, client = ask(bus.url(), inbound, consumer('shop', api.url, paused=True), admin=ADMIN)
+    admin = Admin(bridge.ready())
+    assert client.send('/later', '{}')[0] == 202
+    poll(lambda: 'Delayed messages may be waiting in the broker for shop' in top(admin), 'the delayed message')
+    assert 'waiting' not in routes_of(admin)['shop']
+
+
 def test_a_bridge_that_starts_without_its_broker_lists_its_routes_only_in_the_status(start_bridge):
-    bridge = start_bridge(bridge_config('rabbit://guest:guest@127.0.0.1:1/', consumer('shop', 'http://127.0.0.1:1'), admin=ADMIN), services=False)
-    admin = Admin(bridge)
+    routes = consumer('shop', 'http://127.0.0.1:1'), consumer('off', 'http://127.0.0.1:1', paused=True)
+    admin = Admin(start_bridge(bridge_config('rabbit://guest:guest@127.0.0.1:1/', *routes, admin=ADMIN), services=False))
+    assert re.search(r'^off +paused ', top(admin), re.MULTILINE)
     assert re.search(r'^shop +waits +0 +0 +\? +shop$', top(admin), re.MULTILINE)
     assert admin.ask('/status?state=waits&sort=attention').json()['states']['waits'] == 1
     assert admin.ask('/routes').json() == [] and 'route="shop"' not in admin.ask('/metrics').text
@@ -172,9 +199,10 @@ def test_delayed_messages_make_only_their_destinations_count_a_minimum_and_only_
 
     assert client.send('/shop', '{"delay": "1h"}')[0] == 202
     poll(lambda: minimums(admin) == ['shop'], 'a minimum')
-    replica = Admin(ask(bus.url(), *routes, admin=ADMIN)[0].ready())
-    poll(lambda: minimums(replica) == ['shop'], 'a minimum in a replica that has published nothing')
     shown = top(admin)
+    replica = Admin(ask(bus.url(), *routes, admin=ADMIN)[0].ready())
+    poll(lambda: [name for name, route in routes_of(replica).items() if route.get('may_have_delayed_messages')] == ['shop'],
+         'the delayed message in a replica that has published nothing')
     assert re.search(r'^shop +runs .* 0\+ ', shown, re.MULTILINE) and 'Delayed messages may be waiting in the broker for shop, and' in shown
     assert 'celadon.delay.' not in shown + admin.ask('/status').text + admin.ask('/metrics').text
 

@@ -49,6 +49,24 @@ def test_a_small_terminal_with_many_notes_shows_waiting(status, address):
         terminal.wait_for(r'HELD FOR +WAITING\ncustomer-0 +runs .* 300$')
 
 
+def test_long_notes_leave_room_for_routes_except_in_a_snapshot(status, address):
+    status.update(notes=[f'key {number} is blocked: ' + 'word ' * 55 for number in range(8)], dead_letters=DEAD_LETTERS,
+                  routes=[row(f'customer-{number}', waiting=300) for number in range(14)])
+    with Terminal([program(), 'top', '--admin', address], columns=80, lines=24) as terminal:
+        terminal.wait_for(r'^note: key 1 (.*\n)+\(6 more notes; .*\n(.*\n)+customer-5 ')
+    with Terminal([program(), 'top', '--admin', address], columns=80, lines=60) as terminal:
+        terminal.wait_for(r'^note: key 7 (.*\n)+customer-13 ')
+    assert top(address).count('note: ') == 8
+
+
+def test_a_note_on_a_route_that_is_not_listed_has_the_path_in_its_command(status, address, tmp_path):
+    command = 'celadon bridge skip CONFIG --route pay pay-1'
+    status.update(notes=[f'blocked: {command}', 'last error: celadon bridge skip CONFIG --route pay forged'], note_commands=[command])
+    path = tmp_path / 'bridge.yaml'
+    path.write_text(bridge_config('rabbit://guest:guest@127.0.0.1:1/', route('http://127.0.0.1:1/'), admin={'listen': address}))
+    assert re.findall(r'bridge skip (\S+)', run_program('top', path).stdout) == [str(path), 'CONFIG']
+
+
 @pytest.mark.parametrize('name_length, flags, heads', [
     (10, [], 'FAILED/s P99 IN FLIGHT HELD HELD FOR WAITING SOURCE'),
     (11, [], 'FAILED/s P99 IN FLIGHT HELD HELD FOR WAITING'),

@@ -237,7 +237,7 @@ def test_only_one_replica_reports_that_it_is_active(file_url, api, start_bridge)
                             'skipped_slots': 0}
         assert value(admin.metrics(), 'schedule_active', route='tick') == is_active
         top = run_program('top', '--once', '--admin', admin.address.removeprefix('http://')).stdout
-        assert re.search(rf'tick +0 0 29 2 \* Etc/GMT-1 +{"yes" if is_active else "no"} +\d+-02-29T00:00:00\+01:00', top)
+        assert re.search(r'tick +0 0 29 2 \* Etc/GMT-1 +' + (r'yes +\d+-02-29T00:00:00\+01:00' if is_active else r'no +\? +\? +\?\n'), top)
         assert 'may be a standby' not in top and re.search(rf'^tick +{"runs" if is_active else "standby"} ', top, re.MULTILINE)
 
 
