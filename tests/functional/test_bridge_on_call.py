@@ -20,6 +20,7 @@ WINDOW_S = 3600  # of all rates; longer than the test, so that a rate is the led
 CONCURRENCY, PREFETCH = 8, 100
 ACCOUNTS = [f'shop{number}' for number in range(12)]
 TILES = [panel for panel in DASHBOARD['panels'] if panel['type'] == 'stat']
+BRIDGE_PANELS = [panel for panel in DASHBOARD['panels'] if panel['title'] != 'Failed Django tasks']  # that panel shows a worker
 QUICK = {'backoff': {'base': '200ms', 'cap': '200ms'}, 'breaker': {'open': '200ms', 'cap': '200ms'}, 'order_block_max': '1s'}
 
 
@@ -131,7 +132,7 @@ class Site:
                        f'{self.running[0]} events': Between(waiting, (waiting + 1) * 2**20)}}
 
     def expect_dashboard(self, blocked=0, is_open=False):
-        for panel in DASHBOARD['panels']:
+        for panel in BRIDGE_PANELS:
             def agrees(panel=panel):
                 shown, expected = self.read_panel(panel), (self.expected_rates() | self.expected_gauges(blocked, is_open))[panel['title']]
                 print(panel['title'], shown, expected)
