@@ -162,6 +162,7 @@ def test_a_standby_keeps_its_prefetch_count_through_a_reload(bus, api, start):
     for bridge in second, first:
         bridge.reload(config(bus, api, prefetch=10))
         Admin(bridge).wait_for_note('keeps its previous prefetch count')
+        poll(lambda: len(second.lines('BRIDGE-ORDER-TURN')) >= 2, "the standby's new consumer of the turn queue")
     wait_until_holding(second, 40)
     assert second.drain() == 0
     assert_all_arrive_in_order(api, 60)
