@@ -72,6 +72,19 @@ def test_bridges_keep_the_order_of_an_existing_queue_through_a_stop_and_a_kill(b
 
 
 @pytest.mark.long
+def test_a_consumer_that_outlasts_its_turn_gets_no_event(bus, api, start):
+    """After a network partition, RabbitMQ revives the former bridge's consumer for a moment."""
+    declare(bus, QUORUM)
+    with bus.channel() as channel:
+        channel.basic_consume('orders', callback=lambda message: None)
+        bridge = start(config(bus, api))
+        poll(lambda: bus.queue('orders').consumers == 2, 'the takeover')
+        publish(bus, range(12))
+        assert_all_arrive_in_order(api, 12)
+    assert bridge.drain() == 0
+
+
+@pytest.mark.long
 def test_the_admin_api_and_doctor_tell_the_standby_from_the_active_bridge(bus, api, start):
     """The printed permissions hide the source's arguments, and cover the turn queue."""
     site = Diagnosed(bus, api.url, ORDERED)

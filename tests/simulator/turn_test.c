@@ -36,8 +36,10 @@ static int start_on_queue(cel_ctx *ctx, replica *r, const cel_queue *queue)
         CHECK_INT(cel_transport_open(ctx, SITE_URL, &r->bus), 0);
         CHECK_INT(bridge_turn_open(ctx, r->bus, &park, "route", SOURCE, &r->turn), 0);
         CHECK(r->turn != NULL);
-        return cel__listener_open(ctx, r->bus, &options,
-                                  (cel__listener_hooks){.turn = {bridge_turn_grant, r->turn}}, &r->listener);
+        return cel__listener_open(
+                ctx, r->bus, &options,
+                (cel__listener_hooks){.turn = {bridge_turn_grant, r->turn, bridge_turn_get_priority}},
+                &r->listener);
 }
 
 static void start(cel_ctx *ctx, replica *r)

@@ -96,7 +96,8 @@ def test_two_bridges_keep_the_order_through_a_stop_a_kill_a_partition_and_a_lost
     standby = site.start_standby_on_another_node(active)
     isolated = site.node_of(active)
     with site.backlog(), partition(cluster, isolated):
-        wait_until_active(standby)
+        # A partition that ends before the standby consumes can reorder events, as the manual says.
+        poll(lambda: Admin(standby).route('payments')['delivered'], "the standby's first delivery", FAILOVER_S)
     poll(lambda: isolated.evaluate('length(nodes())') == '2', 'the end of the partition', FAILOVER_S)
     with site.backlog():
         poll(lambda: Admin(active).route('payments')['turn'] == 'standby', 'the end of the former turn', FAILOVER_S)
