@@ -25,7 +25,8 @@ def partition(cluster, node):
     listening = {int(other.environment()['RABBITMQ_DIST_PORT']) for other in cluster.nodes}
     own = node.evaluate_json('[P || {_, C} <- erlang:system_info(dist_ctrl), {ok, {_, P}} <- [inet:sockname(C), inet:peername(C)]]')
     ephemeral = set(own) - listening  # nft and Python print a set alike
-    rules = f'tcp sport {ephemeral} drop; tcp dport {ephemeral} drop; tcp dport {listening} tcp flags syn drop;'
+    rules = (f'tcp sport {ephemeral} tcp dport {listening} drop; tcp sport {listening} tcp dport {ephemeral} drop; '
+             f'tcp dport {listening} tcp flags syn drop;')
     subprocess.run(['nft', f'table inet partition {{ chain input {{ type filter hook input priority 0; {rules} }}; }}'], check=True)
     try:
         yield
