@@ -1,15 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures the rows of the bridge table."""
 import contextlib
+import itertools
 import time
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Optional
 
 from programs import BUILD, HEAR_S, Program
 from shapes import PATTERNS, SMALL_ORDER, WEBHOOK
 from traffic import IN_FLIGHT, QUEUE, Traffic, count_confirms
 
-from comparison.contenders import BRIDGES, CAMEL, INBOUND, OUTBOUND, OUTBOUND_BRIDGES, Contender
+from comparison.contenders import BRIDGE, BRIDGES, CAMEL, INBOUND, MQ_BRIDGE, OUTBOUND, OUTBOUND_BRIDGES, Contender
 from comparison.results import Figures, Run
 
 QUEUE_LENGTH_MAX = 2000
@@ -23,10 +24,13 @@ class Row(NamedTuple):
     kind: str = SMALL_ORDER
     response_ms: int = 0
     per_second: int = 0
+    concurrency: Optional[int] = IN_FLIGHT  # None: each program's own default
 
 
-# The rows of a direction share their processes. The large events come last, so that their peak memory does not count for other rows.
-ROWS = {'out-1kB': Row('queue to HTTP, 1 kB', OUTBOUND),
+# Rows with the same direction and concurrency share their processes. The large events come last, so that their peak memory does not count for
+# other rows.
+ROWS = {'out-defaults': Row('queue to HTTP, default settings', OUTBOUND, concurrency=None),
+        'out-1kB': Row('queue to HTTP, 1 kB', OUTBOUND),
         'api-50ms': Row('an API of 50 ms', OUTBOUND, response_ms=50),
         'steady': Row('a steady 500 events/s', OUTBOUND, per_second=500),
         'out-24kB': Row('queue to HTTP, 24 kB', OUTBOUND, WEBHOOK),
@@ -80,10 +84,16 @@ def start_warm(contender: Contender, run: Run) -> None:
         events += warm_up_jvm(contender, row)
 
 
-def compare_direction(run: Run, direction: str, rows: Sequence[str]) -> None:
+def list_contenders(direction: str, concurrency: Optional[int]) -> Sequence[str]:
+    if concurrency is None:  # the Go and Camel programs belong to this benchmark, and have no default
+        return BRIDGE, MQ_BRIDGE
+    return OUTBOUND_BRIDGES if direction == OUTBOUND else BRIDGES
+
+
+def compare_group(run: Run, direction: str, concurrency: Optional[int], rows: Sequence[str]) -> None:
     with contextlib.ExitStack() as stack:
-        names = run.select(OUTBOUND_BRIDGES if direction == OUTBOUND else BRIDGES)
-        contenders = {name: stack.enter_context(Contender(run.broker, name, direction=direction, concurrency=IN_FLIGHT)) for name in names}
+        names = run.select(list_contenders(direction, concurrency))
+        contenders = {name: stack.enter_context(Contender(run.broker, name, direction=direction, concurrency=concurrency)) for name in names}
         for contender in contenders.values():
             start_warm(contender, run)
         for row in rows:
@@ -93,6 +103,5 @@ def compare_direction(run: Run, direction: str, rows: Sequence[str]) -> None:
 
 
 def compare(run: Run, rows: Sequence[str]) -> None:
-    for direction in OUTBOUND, INBOUND:
-        if selected := [row for row in rows if ROWS[row].direction == direction]:
-            compare_direction(run, direction, selected)
+    for (direction, concurrency), group in itertools.groupby(rows, lambda row: (ROWS[row].direction, ROWS[row].concurrency)):
+        compare_group(run, direction, concurrency, list(group))

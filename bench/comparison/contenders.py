@@ -51,10 +51,11 @@ class Settings(NamedTuple):
 
 
 class Contender(contextlib.ExitStack):
-    """`direction` and `concurrency` apply only to a bridge. `port` is the API's for an outbound bridge, and otherwise the bridge's."""
+    """`direction` and `concurrency` apply only to a bridge; a `concurrency` of None is the default of an outbound bridge.
+    `port` is the API's for an outbound bridge, and otherwise the bridge's."""
 
-    def __init__(self, broker: Any, name: str, retry_s: int = 1, direction: str = OUTBOUND, concurrency: int = 16, settings: Settings = Settings(),
-                 build: Path = BUILD) -> None:
+    def __init__(self, broker: Any, name: str, retry_s: int = 1, direction: str = OUTBOUND, concurrency: Optional[int] = 16,
+                 settings: Settings = Settings(), build: Path = BUILD) -> None:
         super().__init__()
         self.settings, self.build = settings, build
         self.name, self.direction, self.concurrency = name, direction, concurrency
@@ -80,12 +81,14 @@ class Contender(contextlib.ExitStack):
 
     def _start_bridge(self) -> Program:
         if self.name == BRIDGE and self.direction == INBOUND:
+            assert self.concurrency is not None
             program, self.port = start_inbound_bridge(self.vhost, self.concurrency)
             return program
         if self.name == BRIDGE:
-            return start_bridge(route_config(self.vhost, PLAIN, f'http://127.0.0.1:{self.port}', concurrency=self.concurrency))
+            keys = {'concurrency': self.concurrency} if self.concurrency else {}
+            return start_bridge(route_config(self.vhost, PLAIN, f'http://127.0.0.1:{self.port}', **keys))
         if self.name == MQ_BRIDGE:
-            self.settings = Settings(handlers=self.concurrency, prefetch=2 * self.concurrency)
+            self.settings = Settings(handlers=self.concurrency, prefetch=2 * self.concurrency) if self.concurrency else Settings(prefetch=None)
             return self._start_worker()
         command = ['env', f'GOGC={GOGC}', str(GO_PROGRAM)] if self.name == GO else ['java', '-cp', f'{CAMEL_CLASSES}:{CAMEL_CLASSES}/*', 'Bridge']
         program = Program(self.name, [*command, self.direction, amqp_url(self.vhost), QUEUE, self.port, self.concurrency])

@@ -102,7 +102,8 @@ def make_mq_bridge_route(**route: Any) -> Any:
 
 
 def run_mq_bridge() -> None:
-    target = {'url': f'http://127.0.0.1:{SETTINGS.api_port}/events', 'batch_concurrency': SETTINGS.handlers}
+    concurrency = SETTINGS.handlers if SETTINGS.prefetch else None  # without a prefetch count, all settings are the defaults
+    target = {'url': f'http://127.0.0.1:{SETTINGS.api_port}/events', 'batch_concurrency': concurrency}
     make_mq_bridge_route(output={'http': target}).run()
 
 
