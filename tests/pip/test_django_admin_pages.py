@@ -157,6 +157,19 @@ def test_a_schedule_is_overdue_while_no_worker_runs(admin):
 
 
 @newest
+def test_a_changed_expression_is_not_overdue_before_its_first_slot(admin):
+    """The test moves the last run of "0 * * * *" to a slot of that expression, and to a slot of an earlier expression."""
+    admin.configure(SCHEDULES={'stock': {'task': 'shop.tasks.report_sales', 'schedule': '0 * * * *', 'timezone': 'UTC'}})
+    admin.check('''
+        operator.open(QUEUES).press('Run now')
+        hour = time.time() // 3600 * 3600 - 3 * 3600
+        for slot, is_overdue in (hour, True), (hour + 1800, False), (hour + 1800.5, True):  # the last is an operator's run
+            results.select().update(status='SUCCESSFUL', enqueued_at=slot, attempted_at=slot, due_at=slot)
+            text = operator.open(QUEUES).text
+            assert ('overdue' in text) == ('no worker' in text) == is_overdue''')
+
+
+@newest
 def test_a_queue_lacks_a_worker_only_if_its_overdue_tasks_do_not_start(admin):
     admin.check('''
         Path('prices.csv').touch()

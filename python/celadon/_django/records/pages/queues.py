@@ -57,10 +57,17 @@ class Activity:
         return None
 
     @property
+    def has_changed_expression(self) -> bool:
+        """The last slot is not a slot of the current expression. Only a slot has a whole second."""
+        slots = [record.enqueued_at for record in self.started if record.enqueued_at.is_integer()]
+        return bool(slots) and self.find_slot(slots[0] - 1) != slots[0]
+
+    @property
     def overdue_slot(self) -> Optional[int]:
         """A slot gets its record only at its start. A slot also waits for the run before it, whose
-        `due_at` is in the future until that run has ended."""
-        if not self.started or self.counts.running:
+        `due_at` is in the future until that run has ended. A changed expression has no run for its
+        slots before the change."""
+        if not self.started or self.counts.running or self.has_changed_expression:
             return None
         slot = self.find_slot(self.started[0].enqueued_at)
         return slot if slot and max(slot, self.started[0].due_at) < self.now - OVERDUE_S else None
