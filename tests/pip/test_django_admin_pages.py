@@ -188,6 +188,16 @@ def test_a_queue_lacks_a_worker_only_if_its_overdue_tasks_do_not_start(admin):
 
 
 @newest
+def test_the_pages_show_a_time_outside_the_calendar(admin):
+    """Another publisher has sent the zero time of Go, which is before the year 1 in America."""
+    admin.configure(TIME_ZONE='America/Chicago')
+    admin.check('''
+        odd = echo.enqueue()
+        results.select().update(enqueued_at=datetime.datetime.fromisoformat('0001-01-01T00:00:00+00:00').timestamp())
+        assert '-62135596800' in operator.open().text and '-62135596800' in operator.open(odd).text''')
+
+
+@newest
 def test_each_time_names_its_zone(admin):
     script = '''
         import re

@@ -64,7 +64,10 @@ def show_time(unix_time: Optional[float]) -> str:
     if unix_time is None:
         return ''
     zone = timezone.get_current_timezone() if settings.USE_TZ else None
-    time = datetime.datetime.fromtimestamp(unix_time, datetime.timezone.utc).astimezone(zone)
+    try:
+        time = datetime.datetime.fromtimestamp(unix_time, datetime.timezone.utc).astimezone(zone)
+    except (OverflowError, ValueError):  # another publisher's `enqueued_at` in the year 1 or 9999
+        return f'{unix_time:.0f}'
     template = '<time datetime="{}"><span>{}</span> <span>{}</span></time>'
     exact = time.isoformat(timespec='seconds')
     return str(format_html(template, exact, f'{time:%Y-%m-%d}', f'{time:%H:%M:%S %Z}'))
