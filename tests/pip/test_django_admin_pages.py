@@ -31,6 +31,17 @@ def test_the_admin_shows_no_secret_of_a_task(admin):
 
 
 @newest
+def test_the_admin_masks_the_positional_arguments_of_a_renamed_task(admin):
+    admin.check('''
+        old = reset_login.enqueue('user-17', 's3cr-9')
+        results.select().update(task='shop.tasks.former_name')
+        for where in LIST, old:
+            page = operator.open(where)
+            assert '***' in page.text and 's3cr' not in page.html
+        assert operator.search('s3cr') == set()''')
+
+
+@newest
 def test_no_search_filter_or_action_reveals_a_masked_value(admin):
     admin.check('''
         from django.contrib import admin
