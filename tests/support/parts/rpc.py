@@ -188,6 +188,7 @@ class CCaller:
 
     def __init__(self, bus, topic, **options):
         self.answers = Feed('answers of a C client')
+        self._answers_by_id = {}  # a search for each of many thousand answers would take minutes
         self.log = Feed('log of a C client')
         self._ids = itertools.count(1)
         self._process = process.spawn([_probe(), 'client', bus.url(**options), EXCHANGE, topic], stdin=subprocess.PIPE,
@@ -207,7 +208,7 @@ class CCaller:
         return order['id']
 
     def finish(self, order):
-        answer = self.answers.first(lambda a: a['id'] == order, what=f'the answer to {order}')
+        answer = self.raw(order)
         error = answer.get('error')
         if not error:
             return Outcome(result=answer['result'])
@@ -218,7 +219,7 @@ class CCaller:
         return Outcome(error=(error['class'], error['message']) if 'class' in error else error['code'])
 
     def raw(self, order):
-        return self.answers.first(lambda a: a['id'] == order, what=f'the answer to {order}')
+        return self._answers_by_id.get(order) or self.answers.first(lambda a: a['id'] == order, what=f'the answer to {order}')
 
     def call(self, method, args=None, **options):
         return self.finish(self.begin(method, args, **options))
@@ -248,7 +249,9 @@ class CCaller:
         if line is None:
             self.answers.close()
         else:
-            self.answers.append(json.loads(line))
+            answer = json.loads(line)
+            self._answers_by_id.setdefault(answer['id'], answer)
+            self.answers.append(answer)
 
 
 class PythonCaller:
