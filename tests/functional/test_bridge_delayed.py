@@ -119,6 +119,7 @@ def test_doctor_reports_no_risk_under_a_healthy_load(bus, api, ask):
 def test_doctor_reports_stuck_messages_with_their_remedies(bus, api, ask):
     """`gone` is deleted, `lost` loses its exit queue, and the exit queue of `full` blocks the step 1s."""
     def has_all_findings():
+        send(client, '1s', 100, '/full')  # a full quorum queue accepts some messages before it refuses the others
         report = site.doctor()
         print(report.wrong, report.risk, report.unseen, sep='\n')  # shown after a failure
         return all(words in report.risk for words in findings)
@@ -134,7 +135,6 @@ def test_doctor_reports_stuck_messages_with_their_remedies(bus, api, ask):
         bus.publish('1', '2', '3', exchange='', key=f'{PREFIX}1s', **{'x-celadon-delay-1s': f'{PREFIX}queue.{name}'})
     wait_for_risk(lambda: site.doctor(management=False), f'"{PREFIX}unroutable": 3 delayed messages')
     bus.refuse_publishes(f'{PREFIX}queue.full')
-    send(client, '1s', 100, '/full')
     findings = '3 delayed messages are overdue, because queue "gone" does not exist', f'"{PREFIX}unroutable": 3', 'the step is blocked'
     poll(has_all_findings, 'the findings', 90)
     command = re.search('`celadon (bus move .*?)`', wait_for_risk(lambda: site.doctor(management=False), 'unroutable'))[1]

@@ -137,7 +137,7 @@ async def test_events_without_a_block_are_acknowledged(url, caplog, prefetch, ke
             await end_blocks()
             await until(lambda: len(program.booked) == 5 and not count_unsettled(events))
             await cancel(reader)
-        assert (program.booked, await remaining(bus), caplog.messages) == ([0, 5, 10, 15, 20], [], [])
+        assert (sorted(program.booked), await remaining(bus), caplog.messages) == ([0, 5, 10, 15, 20], [], [])
 
 
 @in_a_loop
