@@ -125,29 +125,43 @@ async def test_a_thread_that_has_posted_a_callback_leaves_its_acknowledgement_to
     assert claims and set(counts) == {-1}
 
 
+KEEPS_THE_GIL = '''
+import ctypes, celadon._runtime.handler_threads, celadon._worker.attempts
+celadon._runtime.handler_threads.ALONE_S = celadon._worker.attempts.QUICK_S = 10
+pause = ctypes.PyDLL(None).pause
+{keyword} handle(event):
+    if event.payload < 4:
+        time.sleep(0.3)  # until all events have arrived
+    while event.payload >= 40:  # among the library's first 64 offers
+        pause()
+async def main():
+    async with celadon.aio.connect(URL) as bus:
+        for number in range(100):
+            await bus.publish('orders', number, declare=True)
+        print('published', flush=True)
+        async with bus.worker(handle, queue='orders', prefetch=100):
+            await asyncio.Event().wait()
+asyncio.run(main())'''
+
+
 @pytest.mark.long
 @pytest.mark.parametrize('keyword', ['async def', 'def'])
 def test_a_handler_that_keeps_the_gil_delays_no_claimed_events_acknowledgement(file_bus, keyword):
-    run(file_bus, f'''
-import ctypes, celadon._worker.attempts
-celadon._worker.attempts.QUICK_S = 10
-{keyword} handle(event):
-    if event.payload == 0:
-        time.sleep(0.5)  # until all events have arrived
-    if event.payload == 80:
-        ctypes.PyDLL(None).sleep(3)
-        os._exit(0)
-async def main():
-    async with celadon.aio.connect(URL) as bus:
-        async with bus.worker(handle, queue='orders'):
-            pass
-        for number in range(100):
-            await bus.publish('orders', number)
-        async with bus.worker(handle, queue='orders', prefetch=100):
-            await asyncio.Event().wait()
-asyncio.run(main())''')
-    poll(lambda: file_bus.queue('orders').ready >= 20, 'the requeued events')
-    assert file_bus.queue('orders').ready < 24
+    def count_events():
+        queue = file_bus.queue('orders')
+        return queue.ready + queue.unacked
+
+    unfinished = set(range(40, 100))
+    command = [*PYTHON, '-c', PRELUDE + KEEPS_THE_GIL.format(keyword=keyword), file_bus.url()]
+    with subprocess.Popen(command, env=driver_environment(), stdout=subprocess.PIPE, text=True) as worker:
+        try:
+            assert worker.stdout.readline() == 'published\n'
+            # Each other slot can hold one earlier event.
+            poll(lambda: count_events() < len(unfinished) + CONCURRENCY, 'the acknowledgements')
+        finally:
+            worker.kill()
+    poll(lambda: not file_bus.queue('orders').unacked, 'the requeued events')
+    assert unfinished <= {int(message.body) for message in file_bus.take('orders')}
 
 
 @in_a_loop
