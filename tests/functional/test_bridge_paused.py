@@ -119,4 +119,6 @@ def test_check_finds_a_policy_that_would_delete_the_queue_of_a_paused_route(brok
         return run_program('bridge', 'check', '--online', '--management', management, tmp_path / 'bridge.yaml')
 
     poll(lambda: 'it is deleted' in check(True).stdout, "the management API to report the queue's policy")
-    assert (check(True).returncode, check(False).returncode) == (1, 0)
+    assert check(True).returncode == 1
+    running = check(False)
+    assert running.returncode == 0, running.stdout
