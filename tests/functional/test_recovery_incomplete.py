@@ -191,7 +191,8 @@ def test_a_purge_that_requeues_looks_behind_arrivals_whose_date_is_too_early(bus
     """The broker pauses after the arrivals, of which only the last has a date after the start."""
     with RecoveryQueue(bus, 'orders', 'classic') as queue, AmqpProxy(bus.broker.port) as proxy:
         add_letters(bus, queue, 'old', 200, 1, dated(3600))
-        consume = proxy.at('client', 'basic.consume', hold)
+        # The pass starts after the probe of the queue's type, whose consumer has no priority.
+        consume = proxy.at('client', 'basic.consume', hold, containing=b'x-priority')
         deliver_late(proxy, punctual=201, counts=counts)
         started = dated(0)
         running = start_with_route(tmp_path, bus.url(port=proxy.port), queue, PURGE, executable=small_program())
