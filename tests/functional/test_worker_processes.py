@@ -74,6 +74,7 @@ def hang_in_c(event, bus):
 CAUSES = {'segfault': 'was killed by SIGSEGV', 'exit_now': 'has exited with status 0', 'killed': 'was killed by SIGKILL',
           'eat': 'has exceeded its memory limit of 100 MiB'}
 FRESH = 'connection = socket.socketpair()'
+STOP_THREAD_STAYS = 'import celadon._children.child; celadon._children.child.POLLRDHUP = 0'  # as if the command were slow
 GEVENT = 'from gevent import monkey; monkey.patch_all()'
 RESTARTED_THREAD = ('start_exporter = lambda: threading.Thread(target=time.sleep, args=[600], daemon=True).start(); start_exporter(); '
                     'os.register_at_fork(after_in_child=start_exporter)')
@@ -423,7 +424,8 @@ def test_each_child_seeds_a_generator_again_unless_the_import_has_seeded_or_used
 
 
 @long
-@pytest.mark.parametrize('setup, ending', [('', 'hang'), ('', 'leak'), (FRESH, 'hang')], ids=['timeout', 'leak', 'fresh'])
+@pytest.mark.parametrize('setup, ending', [('', 'hang'), ('', 'leak'), (FRESH, 'hang'), (f'{FRESH}; {STOP_THREAD_STAYS}', 'hang')],
+                         ids=['timeout', 'leak', 'fresh', 'slow command'])
 def test_a_replaced_child_keeps_the_files_of_the_import_and_cleans_up_after_its_jobs(jobs, setup, ending):
     jobs.extend(setup)
     jobs.extend('''
