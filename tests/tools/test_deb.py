@@ -69,7 +69,7 @@ def run(tool, **environment):
 @pytest.fixture(scope='module')
 def debs():
     """What lintian has nothing against. Only the optimisation is another one than in `make deb`, which halves the time."""
-    run('deb', DEB_CFLAGS_APPEND='-O1 -g1', SOURCE_DATE_EPOCH=str(MADE))
+    run('deb', DEB_CFLAGS_APPEND='-O1', SOURCE_DATE_EPOCH=str(MADE))
     return [*ROOT.glob('build/deb/*.deb')]
 
 
