@@ -68,7 +68,7 @@ def run(tool, **environment):
 
 @pytest.fixture(scope='module')
 def debs():
-    """What lintian has nothing against. Only the optimisation is another one than in `make deb`, which halves the time."""
+    """What lintian has nothing against. Only the optimisation is another one than in `make deb`, which saves time."""
     run('deb', DEB_CFLAGS_APPEND='-O1', SOURCE_DATE_EPOCH=str(MADE))
     return [*ROOT.glob('build/deb/*.deb')]
 
