@@ -451,6 +451,36 @@ def test_a_replaced_child_keeps_the_files_of_the_import_and_cleans_up_after_its_
         assert worker.stop() == 0 and jobs.notes('read')[0] in jobs.notes('import hook')
 
 
+@long
+def test_after_a_stop_a_file_of_the_import_has_each_buffered_line_once(jobs):
+    jobs.extend('''
+        journal = open('journal', 'a')
+        print('import', file=journal)
+        atexit.register(lambda: print('hook', os.getpid(), file=journal))
+
+        def write(event, bus):
+            print('job', os.getpid(), file=journal)
+            held(event, bus)''')
+    with jobs.work('--concurrency', '2') as worker:
+        jobs.publish('write', 'write')
+        children = jobs.await_notes('write', 2)
+        jobs.release()
+        await_handled(worker, 2)
+        assert worker.stop() == 0 and len(jobs.notes('import')) == 1
+    expected = ['import', f'hook {worker.pid}', *(f'{kind} {child}' for kind in ('job', 'hook') for child in children)]
+    assert sorted((jobs.folder / 'journal').read_text().splitlines()) == sorted(expected)
+
+
+@long
+def test_the_thread_of_the_probes_does_not_keep_a_file_from_being_flushed(jobs):
+    jobs.extend("journal = open('journal', 'a')\ndef write(event, bus): journal.write('job')")
+    with jobs.start('jobs:handle', '--queue', 'orders', '--http', '127.0.0.1:0') as worker:
+        jobs.publish('write')
+        await_handled(worker, 1)
+        assert worker.stop() == 0
+    assert (jobs.folder / 'journal').read_text() == 'job'
+
+
 @pytest.mark.parametrize('handler, is_refused', [
     ("RotatingFileHandler('log', maxBytes=1000, backupCount=1)", True),
     ("MemoryHandler(10, target=type('Own', (TimedRotatingFileHandler,), {})('log'))", True),

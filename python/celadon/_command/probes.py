@@ -2,6 +2,7 @@
 """The HTTP server of `celadon worker --http`. Its threads respond while the loop is blocked."""
 from __future__ import annotations
 
+import atexit
 import contextlib
 import http.server
 import os
@@ -159,11 +160,18 @@ class Server(socketserver.ThreadingTCPServer):
     def __init__(self, address: tuple[str, int], service: Service, workers: Sequence[Worker]):
         self.address_family = socket.AF_INET6 if ':' in address[0] else socket.AF_INET
         super().__init__(address, _Request)
-        self._service = service
-        self._workers = workers
+        self._read_health = service.health
+        self._measured: list[Any] = [(SERVICE_METRICS, [service]), (WORKER_METRICS, workers)]
         self._connections: list[socket.socket] = []  # the oldest comes first
         os.register_at_fork(after_in_child=self.socket.close)  # an orphan would keep the port
         threading.Thread(target=self.serve_forever, name='celadon-http', daemon=True).start()
+        atexit.register(self._release_application)
+
+    def _release_application(self) -> None:
+        """Python's exit flushes no file that the server's thread can still reach."""
+        last_health = self._read_health()
+        self._read_health = lambda: last_health
+        self._measured = []
 
     def process_request(self, request: Any, client_address: Any) -> None:
         """At the limit, the oldest connection is closed, so idle clients cannot fail a probe."""
@@ -175,11 +183,10 @@ class Server(socketserver.ThreadingTCPServer):
         super().process_request(request, client_address)
 
     def respond(self, path: str) -> tuple[int, str]:
-        health = self._service.health()
+        health = self._read_health()
         probes = {'/readyz': health.ready, '/livez': health.live}
         if path in probes:
             return 200 if probes[path] else 503, f'{health.reason or "ready"}\n'
         if path == '/metrics':
-            text = ''.join(_format_metrics(SERVICE_METRICS, [self._service]))
-            return 200, text + ''.join(_format_metrics(WORKER_METRICS, self._workers))
+            return 200, ''.join(line for pair in self._measured for line in _format_metrics(*pair))
         return 404, 'the paths are /readyz, /livez and /metrics\n'
