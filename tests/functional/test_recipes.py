@@ -358,7 +358,7 @@ def start_nginx():
         authority = Certificates(folder)
         certificate, key = authority.server('hooks.example.com')
         inbox = re.search(r'^```nginx\n(.*?)^```$', (ROOT / INBOX).read_text(), re.MULTILINE | re.DOTALL)[1]
-        for known, here in {'443': f'127.0.0.1:{port}', '8090': str(ports[0]), '8091': str(ports[1]), '/etc/ssl/hooks.crt': certificate,
+        for known, here in {'443': f'127.0.0.1:{port}', ':8090': f':{ports[0]}', ':8091': f':{ports[1]}', '/etc/ssl/hooks.crt': certificate,
                             '/etc/ssl/private/hooks.key': key}.items():
             assert known in inbox
             inbox = inbox.replace(known, here)
@@ -367,7 +367,7 @@ def start_nginx():
         servers.append(process.spawn(['nginx', '-p', folder, '-c', f'{folder}/nginx.conf'], stderr=process.subprocess.PIPE, text=True))
         log = Feed('log of nginx')
         process.follow(servers[-1].stderr, log.append)
-        log.first(lambda line: 'start worker process ' in line, what='nginx to start')
+        assert log.first(lambda line: line is None or 'start worker process ' in line, what='nginx to start'), log.items()
         tls = ssl.create_default_context(cafile=authority.ca)
 
         def send(path, body, **headers):
@@ -402,7 +402,7 @@ def test_no_webhook_is_refused_while_one_bridge_after_the_other_restarts(bus, ap
     assert send('/standard', b'{}', webhook_id='msg_1', webhook_timestamp=now.decode(), webhook_signature=f'v1,{signature}') == 202
     assert send('/github', b'{}', X_Hub_Signature_256='sha256=00') == 401
 
-    sent, stop, answers = itertools.count(), threading.Event(), []
+    sent, stop, answers = itertools.count(), threading.Event(), Feed('answers')
 
     def send_on():
         while not stop.is_set():
@@ -414,9 +414,10 @@ def test_no_webhook_is_refused_while_one_bridge_after_the_other_restarts(bus, ap
     for number in (0, 1, 0):
         assert bridges[number].drain() == 0
         bridges[number] = start_bridge(configs[number], services=False).ready()
+        answers.wait_for(len(answers) + 1)  # or else one slow request could meet both bridges while each is down
     stop.set()
     sender.join()
-    assert set(answers) == {202}
+    assert set(answers.items()) == {202}
     api.answered.wait_for_each({'evt_1', 'msg_1', *(f'id-{number}' for number in range(len(answers)))}, lambda request: request.key)
     assert {(request.path, request.headers.get('x-github-event')) for request in api.requests.items()} == {
         ('/hooks/github', 'push'), ('/hooks/stripe', None), ('/hooks/standard', None)}
