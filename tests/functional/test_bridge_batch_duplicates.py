@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from parts import Admin, bridge_config, poll, value
+from parts import Admin, bridge_config, lasting_queues, poll, value
 from parts.bulk_api import BulkApi
 
 ORDERS = range(1, 33)
@@ -25,7 +25,7 @@ def deliver_one_batch(bus, api, start_bridge, timeout, **settings):
     poll(lambda: value(admin.metrics(), 'settled_total', route='orders', outcome='ok') == len(ORDERS), 'the acknowledgement of all events')
     assert bridge.drain() == 0
     assert len(bridge.lines('BRIDGE-BATCH-HALVED')) == 1
-    assert not any(queue.ready for queue in bus.queues().values())
+    assert not any(queue.ready for queue in lasting_queues(bus).values())
     return bridge
 
 
@@ -98,7 +98,7 @@ def test_an_interrupted_wait_for_a_429_loses_and_reorders_no_event(bus, api, sta
         bridge = start_bridge(config('5m')).ready()
     is_limited = False
     poll(lambda: len(stored) >= 23, 'all new events')
-    assert bridge.drain() == 0 and not any(queue.ready for name, queue in bus.queues().items() if name != 'celadon.park.turn.orders')
+    assert bridge.drain() == 0 and not any(queue.ready for name, queue in lasting_queues(bus).items() if name != 'celadon.park.turn.orders')
     for key in range(keys):
         assert [number for number in stored if number % keys == key] == [number for number in range(key, 24, keys) if number != duplicate]
 

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from parts import Admin, bridge_config, declared, entry_config, poll, run_program
+from parts import Admin, bridge_config, declared, entry_config, lasting_queues, poll, run_program
 from parts.diagnosed import ORDERED, QUORUM, SINGLE, Diagnosed, Report
 
 PREFIX = 'celadon.delay.'
@@ -173,7 +173,7 @@ def test_a_delayed_event_is_parked_dead_lettered_and_replayed_like_any_other(bus
     assert replay.returncode == 0, replay.stderr
     assert api.answered.wait_for(4)[3].key == 'k1'
     assert bridge.drain() == 0
-    assert bridge.times_parked() >= 2 and not any(state.ready for state in bus.queues().values())
+    assert bridge.times_parked() >= 2 and not any(state.ready for state in lasting_queues(bus).values())
     assert not [line for line in bridge.log.items() if 'EARLY' in line.id]
 
 

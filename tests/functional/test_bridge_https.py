@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from oracle import notification
-from parts import Api, Certificates, bridge_config, poll, program, route, run_program
+from parts import Api, Certificates, bridge_config, lasting_queues, poll, program, route, run_program
 
 DEAD = 'celadon.dead.instances'
 
@@ -132,4 +132,4 @@ def test_a_batch_is_sent_once_to_a_server_that_ends_each_response_without_close_
         bus.publish(notification(1))
         poll(lambda: bodies and bus.queue('celadon')[:2] == (0, 0), 'the acknowledgement')
         assert bridge.drain() == 0
-    assert not bridge.lines('BRIDGE-ROUTE-FAILING') and not any(queue.ready for queue in bus.queues().values())
+    assert not bridge.lines('BRIDGE-ROUTE-FAILING') and not any(queue.ready for queue in lasting_queues(bus).values())

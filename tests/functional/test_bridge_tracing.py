@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from parts import Admin, Certificates, FaultServer, Ledger, bridge_config, faults, poll, process, route, run_program, value
+from parts import Admin, Certificates, FaultServer, Ledger, bridge_config, faults, lasting_queues, poll, process, route, run_program, value
 from parts.ledger import DEAD
 
 TRACE, PUBLISHER = 'a1' * 16, 'b2' * 8
@@ -114,7 +114,7 @@ def test_no_fault_of_the_collector_affects_events_or_readiness(bus, api, start_b
         assert {bridge.wait_exit() for bridge in bridges} == {0}
 
     assert bridges[-1].lines('BRIDGE-SPANS-DROPPED')[-1].text.startswith('total=5 ')
-    assert not any(queue.ready or queue.unacked for queue in bus.queues().values())
+    assert not any(queue.ready or queue.unacked for queue in lasting_queues(bus).values())
     for number in range(len(bridges)):
         ledger.balance([request for request in api.requests.items() if request.path.endswith(f'/{number}')])
 

@@ -14,7 +14,7 @@ import time
 from accounts import ORDERED, ROUTES, Accounts
 from actors import RECOVERY_S, Bridges, Deployments, Nodes, Operator, Skipper
 
-from parts import Api, entry_config, poll, released_program, releases
+from parts import Api, entry_config, lasting_queues, poll, released_program, releases
 from parts.cluster import Cluster
 
 SECONDS = 60 * float(os.environ.get('CELADON_MINUTES', '3'))
@@ -71,10 +71,6 @@ def settle(bus, accounts):
         poll(is_settled, 'every event', RECOVERY_S)
     except AssertionError:
         raise AssertionError(f'lost: {sorted(accounts.missing())[:50]}; queues: {bus.queues()}') from None
-
-
-def lasting_queues(bus):
-    return {name: queue for name, queue in bus.queues().items() if not name.startswith('celadon.try.')}
 
 
 def test_no_event_is_lost_or_overtaken_on_a_cluster_with_faults():

@@ -44,7 +44,7 @@ _WHERE = {
     'notify': ('PRIORITIES', 'CListener', 'PythonListener', 'c_notify', 'listening', 'python_notify'),
     'publisher': ('Publisher',),
     'python_service': ('PythonService',),
-    'rabbitmq': ('USER', 'RabbitMQ', 'declared'),
+    'rabbitmq': ('USER', 'RabbitMQ', 'declared', 'lasting_queues'),
     'services': ('declare_as_service', 'start_services'),
     'rpc': ('CCaller', 'CServer', 'Outcome', 'PythonCaller', 'PythonServer'),
     'waiting': ('PATIENCE_S', 'Feed', 'TookTooLong', 'poll'),
