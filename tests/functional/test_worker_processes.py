@@ -472,6 +472,23 @@ def test_after_a_stop_a_file_of_the_import_has_each_buffered_line_once(jobs):
 
 
 @long
+@pytest.mark.parametrize('setup', ['', FRESH], ids=['forked', 'fresh'])
+def test_a_child_that_is_killed_in_an_exit_hook_has_flushed_the_lines_of_its_jobs(jobs, setup):
+    jobs.extend(f'''
+        {setup}
+        journal = open('journal', 'a')
+
+        def write(event, bus):
+            journal.write('job')
+            atexit.register(killed, event, bus)''')
+    with jobs.work() as worker:
+        jobs.publish('write')
+        await_handled(worker, 1)
+        assert worker.stop() == 0
+    assert (jobs.folder / 'journal').read_text() == 'job'
+
+
+@long
 def test_the_thread_of_the_probes_does_not_keep_a_file_from_being_flushed(jobs):
     jobs.extend("journal = open('journal', 'a')\ndef write(event, bus): journal.write('job')")
     with jobs.start('jobs:handle', '--queue', 'orders', '--http', '127.0.0.1:0') as worker:
