@@ -459,7 +459,10 @@ def test_after_a_stop_a_file_of_the_import_has_each_buffered_line_once(jobs):
         atexit.register(lambda: print('hook', os.getpid(), file=journal))
 
         def write(event, bus):
+            global later
+            later = open('journal', 'a')
             print('job', os.getpid(), file=journal)
+            print('later', os.getpid(), file=later)
             held(event, bus)''')
     with jobs.work('--concurrency', '2') as worker:
         jobs.publish('write', 'write')
@@ -467,7 +470,7 @@ def test_after_a_stop_a_file_of_the_import_has_each_buffered_line_once(jobs):
         jobs.release()
         await_handled(worker, 2)
         assert worker.stop() == 0 and len(jobs.notes('import')) == 1
-    expected = ['import', f'hook {worker.pid}', *(f'{kind} {child}' for kind in ('job', 'hook') for child in children)]
+    expected = ['import', f'hook {worker.pid}', *(f'{kind} {child}' for kind in ('job', 'later', 'hook') for child in children)]
     assert sorted((jobs.folder / 'journal').read_text().splitlines()) == sorted(expected)
 
 
