@@ -4,7 +4,7 @@
 import pytest
 
 from oracle import notification
-from parts import bridge_config, on_all_buses, poll, route
+from parts import bridge_config, lasting_queues, on_all_buses, poll, route
 
 DEAD = 'celadon.dead.instances'
 LADDER = {'ladder': ['200ms', '1s', '10m']}
@@ -139,7 +139,7 @@ def test_a_rung_that_was_deleted_is_declared_again(bus, api, start_bridge):
 def test_what_the_bridge_declares_is_durable_and_bounded_in_time(bus, api, start_bridge):
     """No queue that nobody asked for: one dead-letter queue for each route, one for each rung."""
     start_bridge(parking(bus, api)).ready()
-    declared = {name for name in bus.queues() if not name.startswith('celadon.try.')}  # see expiry.h
+    declared = set(lasting_queues(bus))
     assert declared - {'celadon', DEAD} == {QUICK, SLOW, LONG, 'celadon.park.due', 'celadon.park.overdue'}
     assert all(bus.queue(name).durable for name in (QUICK, SLOW, LONG))
 

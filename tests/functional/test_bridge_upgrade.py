@@ -9,7 +9,7 @@ import amqp
 import pytest
 
 from oracle import notification
-from parts import PATIENCE_S, Admin, FileBus, RabbitMQ, bridge_config, poll, process, program, released_program, releases, route, versions
+from parts import PATIENCE_S, Admin, FileBus, RabbitMQ, bridge_config, lasting_queues, poll, process, program, released_program, releases, route, versions
 from parts.rabbitmq import OWNER, Realm, Vhost
 
 UPGRADES = [(version, 'this') for version in versions.tested_since('0.3')]  # 0.2 has other delay queues
@@ -122,7 +122,7 @@ def test_events_in_every_kind_of_queue_survive_a_change_of_version(bus, api, sta
     bridge = start_bridge(config, executable=second).ready()
     subprocess.run([second, 'bridge', 'replay', bridge.config_path], check=True)
     api.answered.wait_for_each(expected, lambda request: request.status == 200 and (request.path, request.key), 11 + PATIENCE_S)
-    poll(lambda: not any(queue.ready for name, queue in bus.queues().items() if not name.startswith(('celadon.try.', 'celadon.park.turn.'))), 'empty queues')
+    poll(lambda: not any(queue.ready for name, queue in lasting_queues(bus).items() if not name.startswith('celadon.park.turn.')), 'empty queues')
     assert bridge.drain() == 0
     assert [request.key for request in api.answered.items() if request.path == '/ordered' and request.status == 200] == [f'ordered-{n}' for n in range(5)]
 
@@ -182,7 +182,7 @@ class Backlogs:
         assert not self._count_events()
 
     def _count_events(self):
-        return {name: queue.ready for name, queue in self.bus.queues().items() if queue.ready and not name.startswith('celadon.try.')}
+        return {name: queue.ready for name, queue in lasting_queues(self.bus).items() if queue.ready}
 
 
 @pytest.mark.long
